@@ -15,8 +15,8 @@ type pendingAction struct {
 	why      string
 	signal   syscall.Signal // the signal to send; 0: restart
 	revives  bool           // restart only if the copy does not run
-	precheck func() error   // checked just before the action
-	done     chan error     // cap 1
+	precheck func() error   // called just before the action; an error cancels the action
+	done     chan error     // receives the action's result; capacity 1
 }
 
 var errCopyGone = errors.New("the copy is no longer kept on this host")

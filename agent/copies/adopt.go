@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// handOverIngress passes the adopted processes of the ingress to Config.Ingress, and returns the others, which are copies.
-func (m *Manager) handOverIngress(adopted []workload.Handle) (rest []workload.Handle) {
+// handOverIngressProcesses passes the adopted processes of the ingress to Config.Ingress, and returns the others, which are copies.
+func (m *Manager) handOverIngressProcesses(adopted []workload.Handle) (rest []workload.Handle) {
 	var ingress []workload.Handle
 	for _, h := range adopted {
 		if h.Instance().Spec.ID.App == workload.IngressApp {
@@ -36,10 +36,10 @@ func newestGeneration(adopted []workload.Handle) (generation uint64) {
 	return generation
 }
 
-// assignmentsOutdated reports whether the assignments are older than an adopted copy, as happens when an old file is
-// restored. (A generation is the Raft index of the decision that made it.) Following such assignments would stop copies that
-// were placed since, so nothing changes until the mesh sends or confirms assignments. Those count even if they are older,
-// because the mesh itself may have been restored. It is called with mu held.
+// assignmentsOutdated reports whether the saved assignments are older than an adopted copy, as after an old file was
+// restored. It compares their Raft index with the copy's generation, which is a Raft index too. Following outdated
+// assignments would stop copies that were placed since. Assignments that the mesh has sent or confirmed never count as
+// outdated, because the mesh itself may have been restored. It is called with mu held.
 func (m *Manager) assignmentsOutdated() bool {
 	if m.confirmed || m.leases.adopted || m.index >= m.newestAdopted {
 		return false
@@ -58,7 +58,7 @@ func (m *Manager) superviseAdoptedCopies(ctx context.Context, adopted []workload
 		return
 	}
 
-	type instance struct { // a pid alone is not unique: a keeper process reports none between two starts
+	type instance struct { // a pid alone is not unique: a copy has none while its keeper process restarts it
 		id  workload.CopyID
 		pid int
 	}

@@ -48,7 +48,7 @@ func (m *Manager) setAssignments(s topology.HostAssignments, waiting bool) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for id := range m.orders { // a withdrawn order without a runner needs a new report too
+	for id := range m.orders { // report a change if a removed copy has no runner to do so
 		if _, wanted := orders[id]; !wanted && m.runners[id] == nil {
 			m.notifyChanged()
 			break

@@ -20,7 +20,7 @@ var errCopyEnded = errors.New("the copy has ended, and the command with it")
 // Override holds the settings in which an attached command differs from the copy next to which it runs.
 type Override struct {
 	Env  map[string]string // added to the copy's environment
-	User string            // only for an app with an image
+	User string            // user to run the command as; only for an app with a container image
 }
 
 // Attach runs a user's command in the environment of a running copy, like docker exec. It returns when the command, ctx or
@@ -65,8 +65,8 @@ func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Com
 	return driver.Attach(ctx, spec, c)
 }
 
-// isRootForbidden reports whether the mesh now forbids a container to run as root; the copy may have started before that was
-// set. It is true for a copy that is not assigned.
+// isRootForbidden reports whether the mesh currently forbids a copy's container to run as root, even if that was allowed
+// when the copy started. It is true for a copy that is not assigned.
 func (m *Manager) isRootForbidden(id workload.CopyID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,7 +74,8 @@ func (m *Manager) isRootForbidden(id workload.CopyID) bool {
 	return c == nil || c.NoRoot
 }
 
-// applyTo returns the copy's spec with the override's user and environment. The driver refuses root if rootOff is set.
+// applyTo returns the copy's spec with the override's user and environment. If rootForbidden is set, the driver refuses root
+// as that user.
 func (o Override) applyTo(spec workload.Spec, rootForbidden bool) (workload.Spec, error) {
 	if o.User != "" {
 		if spec.Container == nil {
@@ -118,7 +119,7 @@ func checkEnvVariable(name, value string) error {
 func makePipesOpenable(c workload.Command) {
 	for _, stream := range []workload.Descriptor{c.Stdin, c.Stdout, c.Stderr} {
 		if fd, st := int(stream.Fd()), new(unix.Stat_t); unix.Fstat(fd, st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
-			_ = unix.Fchmod(fd, 0o666) // the descriptor works without it
+			_ = unix.Fchmod(fd, 0o666) // best effort: the inherited descriptor works without the new mode
 		}
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// waitingCopyOrder is an order that waits for its package, its secrets, the address of a reference, its host's network, or the
-// apps that it starts after. The previous order stays in force until then, so the old version never stops before the new one
-// can start.
+// waitingCopyOrder is an order to run a copy that cannot start yet. It may wait for its package, its secrets, another app's
+// address, its host's network, or the apps that it starts after. The previous order stays in force meanwhile, so the old
+// version never stops before the new one can start.
 type waitingCopyOrder struct {
 	order          copyOrder
 	since          time.Time
-	state          packages.State // its Why also explains waits for anything other than the package
+	state          packages.State // state of the package download; its Why field also explains any other wait
 	packageChanged <-chan struct{}
 }
 
@@ -71,7 +71,8 @@ func (r *runner) acceptOrDeferOrder(ctx context.Context, o copyOrder) time.Time 
 	return r.step(ctx, workload.Want{Target: &o.target})
 }
 
-// runsGenerationOf reports whether the generation of o already runs, and so has its package.
+// runsGenerationOf reports whether the running instance has the generation that the order asks for. If so, the order's
+// package is already on this host.
 func (r *runner) runsGenerationOf(o copyOrder) bool {
 	inst := r.sup.Status().Instance
 	return inst != nil && inst.Spec.Generation == o.target.Generation
@@ -86,8 +87,8 @@ func (a *waitingCopyOrder) changed() <-chan struct{} {
 	return a.packageChanged
 }
 
-// orderOr returns the pending order, or current if none is pending.
-func (a *waitingCopyOrder) orderOr(current copyOrder) copyOrder {
+// pendingOrCurrentOrder returns the pending order, or current if none is pending.
+func (a *waitingCopyOrder) pendingOrCurrentOrder(current copyOrder) copyOrder {
 	if a == nil {
 		return current
 	}
@@ -106,7 +107,7 @@ func (a *waitingCopyOrder) amendReport(rep *CopyReport, older bool, now time.Tim
 	}
 
 	rep.Generation, rep.Failed, rep.Why = t.Generation, a.state.Failed, a.state.Why
-	if a.state.Failed { // the age does not grow during the fetch
+	if a.state.Failed { // only a failed fetch adds its waiting time to the copy's age
 		rep.Age = now.Sub(a.since)
 	}
 	if older {
@@ -124,8 +125,8 @@ func (a *waitingCopyOrder) amendReport(rep *CopyReport, older bool, now time.Tim
 	}
 }
 
-// setCurrentOrder makes o the current order. It sets the package directory now, because the next
-// start of a running copy may take the fast path.
+// setCurrentOrder makes o the current order. It sets the package directory at once, because the copy's next start may be a
+// fast restart, which skips that preparation.
 func (r *runner) setCurrentOrder(o copyOrder, st packages.State) {
 	o.spec.Package = st.Dir
 	r.order, r.prepared = o, st.Ready && o.fault == nil && o.unfilled == ""

@@ -12,7 +12,7 @@ import (
 // Checks and attached commands get the mounts of the running instance instead.
 func (r *runner) collectBindMounts(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
 	var all []workload.Bind
-	for _, collect := range []func(ctx context.Context, fastRestart bool) ([]workload.Bind, error){r.volumeBinds, r.hostPathBinds, r.fileBinds, r.hostImageBinds} {
+	for _, collect := range []func(ctx context.Context, fastRestart bool) ([]workload.Bind, error){r.volumeBinds, r.hostPathBinds, r.prepareFileBindMounts, r.hostImageBinds} {
 		binds, err := collect(ctx, fastRestart)
 		if err != nil {
 			return nil, err

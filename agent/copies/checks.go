@@ -41,22 +41,22 @@ type healthChecker struct {
 	id     workload.CopyID
 	pauses *pauseLocks
 	net    *copyNet
-	binds  []workload.Bind // of the running instance
+	binds  []workload.Bind // bind mounts of the running instance
 	wg     sync.WaitGroup
 
-	instanceCtx context.Context // ends with the running instance
+	instanceCtx context.Context // cancelled when the running instance ends
 	endInstance context.CancelFunc
 	probes      []probe
 	probedAddr  string // the host address that the probes were made for
 	results     chan probeResult
-	deferred    []int // checks of an adopted copy that wait for the address of a reference, or for a secret
+	deferred    []int // indexes of an adopted copy's checks that wait for another app's address or a secret
 
 	smoke        smokeRun
 	smokeResults chan smokeRun
 }
 
-// beginInstance switches the checker to a new instance of the copy. Results for the previous instance are discarded.
-func (c *healthChecker) beginInstance(ctx context.Context) {
+// resetForNewInstance switches the checker to a new instance of the copy. Results for the previous instance are discarded.
+func (c *healthChecker) resetForNewInstance(ctx context.Context) {
 	c.endInstance()
 	c.deferred = nil
 	c.instanceCtx, c.endInstance = context.WithCancel(ctx)
@@ -130,7 +130,7 @@ func (c *healthChecker) beginDeferredProbes(o copyOrder) {
 
 // runProbe returns the result of a probe. A failure during a pause of the copy does not count.
 func (c *healthChecker) runProbe(life context.Context, p probe) workload.Probed {
-	return c.pauses.probeUnpaused(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
+	return c.pauses.probeWithRetryAfterPause(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
 }
 
 // probeOnce runs a probe once. A timeout caused by a starved host or a paused agent has the outcome Unknown.

@@ -45,9 +45,9 @@ func (noServices) Changed() <-chan struct{}                        { return nil 
 type dependencyWait struct {
 	generation uint64
 	since      time.Time
-	readyApps  []string         // apps that have been ready at some time during the wait
+	readyApps  []string         // dependencies that have been ready at some time during the wait
 	done       bool             // the wait has ended
-	expired    <-chan time.Time // fires at the limit; nil: no wait is under way
+	expired    <-chan time.Time // fires when the wait times out; nil while no wait is under way
 }
 
 // waitReason returns why o must not start yet, or "". first is set if it would be a first start. It records an event if the

@@ -24,7 +24,8 @@ const (
 	displacedRetry = 10 * time.Second
 )
 
-// findCopiesOnOldDataDir asks the driver which of the adopted copies are displaced.
+// findCopiesOnOldDataDir asks the driver which adopted copies still write to a data_dir that was moved or replaced, and
+// records them in m.displaced.
 func (m *Manager) findCopiesOnOldDataDir(adopted []workload.Handle) {
 	f, ok := m.cfg.Driver.(workload.Finder)
 	if !ok {
@@ -42,8 +43,8 @@ func (m *Manager) findCopiesOnOldDataDir(adopted []workload.Handle) {
 	}
 }
 
-// cleanUpAfterAdoption ends the leftover processes of copies that this host no longer has, and restarts displaced copies. It
-// runs once, after the mesh has confirmed the assignments.
+// cleanUpAfterAdoption ends the leftover processes of copies that this host no longer has, and restarts the copies that
+// still write to a former data_dir. It runs once, after the mesh has confirmed the assignments.
 func (m *Manager) cleanUpAfterAdoption(ctx context.Context) {
 	f, ok := m.cfg.Driver.(workload.Finder)
 	if !ok {

@@ -78,7 +78,7 @@ func (r *runner) releaseExitRecord() {
 // that leaves the host. It belongs to the runner's goroutine.
 type resourceReleaser struct {
 	cfg      *Config
-	released bool // since the last run
+	released bool // the job's resources have been released since its last run
 	ranImage bool // the copy has run an image
 }
 

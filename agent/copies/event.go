@@ -13,11 +13,11 @@ import (
 type Event struct {
 	Type  string // a workload.NoteKind
 	Copy  workload.CopyID
-	Cause string // id of the event that led to this one; empty: none
+	Cause string // id of the event that caused this one; empty if there is none
 	Data  events.Payload
 
-	Generation uint64 // of the instance
-	Version    string // of the instance
+	Generation uint64 // generation of the instance that the event is about
+	Version    string // app version of the instance that the event is about
 }
 
 // eventPayload builds the event payload for a supervisor's note. took is the duration of the last stop.
@@ -78,7 +78,7 @@ func exitedEvent(pid int, e workload.Exit) events.AppExited {
 
 // emitSupervisorEvent records the event for a note, which is the supervisor's report of something that happened to the copy.
 func (r *runner) emitSupervisorEvent(n workload.Note) {
-	if n.Kind == workload.NoteNeedsHuman { // no start follows at once, so there is time to read output
+	if n.Kind == workload.NoteNeedsHuman { // no immediate restart follows, so reading the copy's output delays nothing
 		n.Why = workload.Reason(r.history.lastOutput(r.sup.Status()), n.Why)
 	}
 	r.outbox.record(n, eventPayload(n, r.heldPorts, r.stopDuration))
@@ -89,7 +89,7 @@ type eventOutbox struct {
 	id      workload.CopyID
 	emit    func(Event) (id string, announce func())
 	last    map[workload.NoteKind]string // id of the last event of each kind
-	pending []func()                     // announcements since the last flush
+	pending []func()                     // functions that wake the subscribers of the events recorded since the last flush
 }
 
 func (o *eventOutbox) record(n workload.Note, payload events.Payload) {

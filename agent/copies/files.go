@@ -87,9 +87,9 @@ type writtenFiles struct {
 	binds      []workload.Bind
 }
 
-// fileBinds writes the files of a copy that is not running, and returns their bind mounts. A fast restart skips files that
+// prepareFileBindMounts writes the files of a copy that is not running, and returns their bind mounts. A fast restart skips files that
 // are known to be up to date.
-func (r *runner) fileBinds(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
+func (r *runner) prepareFileBindMounts(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
 	if fastRestart && r.files.generation == r.order.spec.Generation && (r.secrets.exist || !r.secrets.reserved) {
 		return r.files.binds, nil
 	}
@@ -197,9 +197,9 @@ func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error
 
 	if file.Writable {
 		it.Owner = r.expectedWriterOfPath(r.pathOfFile(key), user)
-	} else { // a read-only file is not flushed, so each boot checks it
+	} else { // a read-only file is not flushed to disk, so it is checked again after each boot
 		boot, _ := r.m.cfg.BootClock()
-		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // root may become any user
+		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // readable by all if the copy starts as root, since it may switch to any user
 	}
 	it.Owner, it.Mode = ownerAndMode(file, it.Owner)
 
@@ -284,7 +284,7 @@ func (m *Manager) removeFiles(id workload.CopyID) {
 // removeStrayFiles removes the files and the state of copies that left this host while no agent ran.
 // Only the goroutine that launches runners may call it.
 func (m *Manager) removeStrayFiles() {
-	entries, _ := os.ReadDir(filepath.Join(m.cfg.Dir, filesDir)) // there may be none
+	entries, _ := os.ReadDir(filepath.Join(m.cfg.Dir, filesDir)) // the directory may not exist
 	for _, e := range entries {
 		if id, err := workload.ParseCopyID(strings.Replace(e.Name(), ".", "/", 1)); err == nil && !m.hasCopy(id) {
 			m.removeFiles(id)
@@ -294,7 +294,7 @@ func (m *Manager) removeStrayFiles() {
 	for _, e := range entries {
 		name, _, _ := strings.Cut(strings.Replace(e.Name(), ".", "/", 1), ".")
 		if id, err := workload.ParseCopyID(name); err == nil && !m.hasCopy(id) {
-			_ = os.Remove(filepath.Join(m.cfg.Dir, memoryDir, e.Name())) // the next agent tries again
+			_ = os.Remove(filepath.Join(m.cfg.Dir, memoryDir, e.Name())) // on failure, the next start of the agent tries again
 		}
 	}
 }

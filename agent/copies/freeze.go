@@ -34,10 +34,10 @@ func (m *Manager) syncFreezeToDriver(ctx context.Context, d workload.Freezer) {
 	}
 }
 
-// keeperFreeze is the state of the hard freeze that was last sent to a copy's keeper, the process that restarts or fences
-// the copy without the agent.
-type keeperFreeze struct {
-	known bool // false: the keeper was adopted and may be in either state
+// keeperProcessFreezeState records whether a copy's keeper process was last told that a hard freeze, which forbids restarts, is in
+// force. The keeper process restarts or fences the copy without the agent.
+type keeperProcessFreezeState struct {
+	known bool // false for an adopted keeper process, which may or may not be frozen
 	hard  bool
 }
 
@@ -51,5 +51,5 @@ func (r *runner) syncFreezeToKeeper(ctx context.Context, hard bool) {
 		r.m.log.Warn("pass the freeze to a keeper; trying again", "copy", r.id.String(), "error", err)
 		return
 	}
-	r.keeper = keeperFreeze{known: true, hard: hard}
+	r.keeper = keeperProcessFreezeState{known: true, hard: hard}
 }

@@ -10,14 +10,14 @@ import (
 // goroutine.
 type instanceHistory struct {
 	id   workload.CopyID
-	read func(workload.CopyID) string // Config.LastOutput; may be nil
+	read func(workload.CopyID) string // reads the copy's last line of output (Config.LastOutput); may be nil
 
-	best   time.Duration // the longest time that generation bestOf was ready
+	best   time.Duration // longest period of readiness of the generation in bestOf
 	bestOf uint64
 
 	lastLine  string         // the last line of output of a generation that failed or lost its readiness
 	lapse     workload.Lapse // the loss of readiness for which lastLine was read
-	lastStart int            // the start number when lastLine was read
+	lastStart int            // the copy's count of starts when lastLine was read
 }
 
 // longestReadyPeriod returns the generation's longest finished period of being ready. was is the
@@ -36,7 +36,7 @@ func (h *instanceHistory) longestReadyPeriod(was, st workload.Status) time.Durat
 }
 
 // lastOutput returns the line of output that explains why a copy exited, failed or lost its readiness. It reads the line at
-// once, because the copy may be removed soon. An empty line is read again once for each start.
+// once and caches it, because the copy may be removed soon. If there was no output, it tries again once after each start.
 func (h *instanceHistory) lastOutput(st workload.Status) string {
 	ended := workload.Ended(st.Why)
 	switch {

@@ -25,14 +25,14 @@ const fenceTimeout = 5 * time.Second
 // heldLeases are the leases of this host's singletons. Manager.mu guards every field
 // except saved.
 type heldLeases struct {
-	leases    map[string]topology.HeldLease // of the current assignments, by app
-	deadlines map[string]time.Duration      // deadlines on the boot clock, of the present leases
+	leases    map[string]topology.HeldLease // the leases in the current assignments, by app
+	deadlines map[string]time.Duration      // expiry of each current lease on the boot clock, by app
 	// ended is, for each app, the highest lease token that this host has given back. No copy starts under that token again.
 	// It is saved before it is reported, because the leader may then give the app to another host.
 	ended   map[string]uint64
-	saved   map[string]uint64 // guarded by Manager.diskMu
+	saved   map[string]uint64 // the map ended as it was last written to disk; guarded by Manager.diskMu
 	halted  bool              // the host shuts down
-	adopted bool              // the copies that earlier agents left running are known
+	adopted bool              // the copies that earlier agents left running have been adopted
 }
 
 func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
@@ -258,9 +258,9 @@ const (
 	reasonLeaseNotRenewed = "waiting for its lease to be renewed"
 )
 
-// applyLease returns the order marked as stopped if it is a singleton without a valid lease. This includes a copy that
+// stopOrderIfLeaseMissing returns the order marked as stopped if it is a singleton without a valid lease. This includes a copy that
 // started before its app became a singleton. It is called with mu held.
-func (m *Manager) applyLease(o copyOrder) copyOrder {
+func (m *Manager) stopOrderIfLeaseMissing(o copyOrder) copyOrder {
 	if !o.singleton || o.target.Stopped != "" {
 		return o
 	}

@@ -16,10 +16,10 @@ type copyLease struct {
 	clock func() (boot string, up time.Duration)
 	log   *slog.Logger
 
-	mu      *sync.Mutex // the Manager's; guards the rest
+	mu      *sync.Mutex // the Manager's mutex; guards the fields below
 	held    *heldLeases
-	token   uint64          // of the lease that the copy runs or is starting under; 0: none
-	leased  workload.Leased // nil: the copy does not run
+	token   uint64          // token of the lease under which the copy runs or is starting; 0 if none
+	leased  workload.Leased // handle of the instance that runs under the lease; nil if the copy does not run
 	fencing bool            // the copy is being killed because this host was paused
 }
 
@@ -53,9 +53,9 @@ func (c *copyLease) latestDeadline(token uint64) time.Duration {
 	return c.held.deadlines[c.id.App]
 }
 
-// passMissedRenewal passes a renewal that arrived during the start to the copy's new keeper process. The next renewal may
+// forwardMissedLeaseRenewal passes a renewal that arrived during the start to the copy's new keeper process. The next renewal may
 // come too late.
-func (c *copyLease) passMissedRenewal(ctx context.Context, h workload.Leased) {
+func (c *copyLease) forwardMissedLeaseRenewal(ctx context.Context, h workload.Leased) {
 	lease := h.Lease()
 	if until := c.latestDeadline(lease.Token); until > lease.Deadline {
 		if err := h.Extend(ctx, lease.Token, until); err != nil {

@@ -27,19 +27,20 @@ const maxLoadAttempts = 2
 // restore command runs when the checks pass. The copy is then stopped, the dump is removed, and the copy starts again: only
 // that instance becomes ready.
 type dumpLoader struct {
-	pending        bool // the directory has a dump
-	volumesEmptied bool // the volumes were emptied for this instance, and no command has run since
-	loaded         bool // the command has succeeded
+	pending        bool // the copy's directory has a dump that is still to be loaded
+	volumesEmptied bool // the volumes were emptied for this instance, and the restore command has not run since
+	loaded         bool // the restore command has succeeded
 	why            string
 
-	updates chan dumpLoadUpdate // nil: no command runs
+	updates chan dumpLoadUpdate // progress and result of the restore command; nil while it is not running
 	kill    func()              // kills the command, and waits for it
 
-	// A failed load is repeated only for another generation or command.
+	// The last failure of a load, and the generation and restore command that were used. A failed load is retried only if
+	// one of the two changes.
 	failure    error
 	generation uint64
 	command    []string
-	attempts   int // loads begun with that generation and command
+	attempts   int // number of loads begun with the current generation and restore command
 }
 
 // dumpLoadUpdate is a message from the restore command: its progress, or its result if progress is empty.
@@ -98,7 +99,7 @@ func (r *runner) beginDumpLoad(ctx context.Context) workload.Input {
 	switch {
 	case l.updates != nil:
 		return nil
-	case !l.volumesEmptied: // an earlier agent has started the copy
+	case !l.volumesEmptied: // an earlier agent started the copy, so its volumes may not be empty
 		return workload.RestartAsked{Why: "it begins the load of its dump again"}
 	}
 
@@ -141,7 +142,8 @@ func loadDump(ctx context.Context, dir string, command []string, run commandRunn
 		return err
 	}
 
-	// The command reads a pipe, because the offset of a file shows nothing if it opens /dev/stdin.
+	// Feed the dump through a pipe, to measure how much the command reads. A file's offset would not show that if the
+	// command reopens /dev/stdin.
 	stdin, feed, err := os.Pipe()
 	if err != nil {
 		return err
@@ -157,14 +159,14 @@ func loadDump(ctx context.Context, dir string, command []string, run commandRunn
 	noting, stopNoting := context.WithCancel(ctx)
 	running.Go(func() {
 		for sleep.For(noting, loadProgressEvery) {
-			read, _ := data.Seek(0, io.SeekCurrent) // it is a regular file
+			read, _ := data.Seek(0, io.SeekCurrent) // Seek cannot fail on a regular file
 			progress("it loads its dump: " + topology.DataSize(read) + " of " + topology.DataSize(info.Size()))
 		}
 	})
 
 	err = run.runBackupCommand(ctx, command, stdin, io.Discard)
 	stopNoting()
-	_ = feed.SetWriteDeadline(time.Now()) // it may be closed already
+	_ = feed.SetWriteDeadline(time.Now()) // unblock the writer; the pipe may be closed already
 	running.Wait()
 	if err != nil {
 		return err
@@ -190,7 +192,7 @@ func (r *runner) handleDumpLoadUpdate(ctx context.Context, n dumpLoadUpdate) tim
 	}
 	l.stop()
 	switch {
-	case r.handle == nil: // the copy's restart begins the load again
+	case r.handle == nil: // the copy has exited; its restart begins the load again
 		return r.step(ctx, workload.Tick{})
 	case n.err == nil:
 		l.loaded = true
@@ -221,8 +223,8 @@ func (r *runner) finishDumpLoad() {
 	r.checkForPendingDump()
 }
 
-// maskReadiness returns st as not ready while the copy still has a dump to load.
-func (l *dumpLoader) maskReadiness(st workload.Status) workload.Status {
+// notReadyUntilLoaded returns st as not ready while the copy still has a dump to load.
+func (l *dumpLoader) notReadyUntilLoaded(st workload.Status) workload.Status {
 	if l.pending && st.Ready {
 		st.Ready, st.ReadySince, st.Selected, st.Why = false, time.Time{}, nil, l.why
 	}

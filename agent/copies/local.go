@@ -47,12 +47,12 @@ func (m *Manager) StopLocal(id workload.CopyID) error {
 	return m.updateLocalStops("stop", id, func(stops localStops, o copyOrder) { stops[id] = o.target.Generation })
 }
 
-// StartLocal ends a StopLocal. It does not start a copy that the mesh has stopped.
+// StartLocal lets a copy run again that was stopped with StopLocal. It does not start a copy that the mesh has stopped.
 func (m *Manager) StartLocal(id workload.CopyID) error {
 	return m.updateLocalStops("start", id, func(stops localStops, _ copyOrder) { delete(stops, id) })
 }
 
-// RestartLocal restarts a copy now, back-off or not, and ends a StopLocal.
+// RestartLocal restarts a copy now, regardless of any back-off. It also undoes an earlier call of StopLocal.
 func (m *Manager) RestartLocal(id workload.CopyID) error {
 	return m.updateLocalStops("restart", id, func(stops localStops, _ copyOrder) { delete(stops, id) })
 }
@@ -87,7 +87,7 @@ func (m *Manager) updateLocalStops(verb string, id workload.CopyID, fn func(loca
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.localStops = next
-	if verb == "restart" { // in the same step as the end of the stop, or the copy would start twice
+	if verb == "restart" { // request the restart together with lifting the stop, or the copy would start twice
 		m.restarts[id] = true
 	}
 	m.triggerReconcile()
@@ -114,8 +114,8 @@ func (m *Manager) SaveLocal() error {
 
 const locallyStopped = "stopped on this host; start it with: ganglion start --local "
 
-// currentLocalStops returns the local stops of currently assigned generations. The others are
-// harmless, because a generation is never reused. It is called with mu held.
+// currentLocalStops returns the local stops that apply to the currently assigned generations. Stops of other generations
+// have no effect, because a generation is never reused. It is called with mu held.
 func (m *Manager) currentLocalStops() localStops {
 	stops := localStops{}
 	for id, gen := range m.localStops {
@@ -131,5 +131,5 @@ func (m *Manager) effectiveOrder(o copyOrder) copyOrder {
 	if gen, ok := m.localStops[o.id]; ok && gen == o.target.Generation && o.target.Stopped == "" {
 		o.target.Stopped = locallyStopped + o.id.String()
 	}
-	return m.applyLease(o)
+	return m.stopOrderIfLeaseMissing(o)
 }

@@ -17,11 +17,11 @@ type orderMessage struct {
 
 // mailbox carries orders and actions from the Manager to one runner.
 type mailbox struct {
-	wakeup chan struct{} // cap 1: wakes the runner
+	wakeup chan struct{} // wakes the runner; capacity 1
 
-	mu      *sync.Mutex   // the Manager's; guards the rest
-	unread  *orderMessage // nil: none
-	taken   *orderMessage // the last that take returned; nil: none
+	mu      *sync.Mutex   // the Manager's mutex; guards the fields below
+	unread  *orderMessage // the message that the runner has not taken yet; nil if none
+	taken   *orderMessage // the last message that the runner took; nil if none
 	actions []pendingAction
 }
 
@@ -59,8 +59,8 @@ func (b *mailbox) takeActions() []pendingAction {
 	return out
 }
 
-// refuseActions fails the actions that are still pending when the runner ends.
-func (b *mailbox) refuseActions() {
+// failPendingActions fails the actions that are still pending when the runner ends.
+func (b *mailbox) failPendingActions() {
 	for _, a := range b.takeActions() {
 		a.done <- errCopyGone
 	}
@@ -88,8 +88,8 @@ func (r *runner) handleOrderMessage(ctx context.Context, in *orderMessage) time.
 		return r.step(ctx, workload.Want{})
 	}
 
-	// The restart comes before the order, so that a copy which the order starts is not started twice. A new generation
-	// restarts the copy anyway.
+	// Handle the restart before the order. Otherwise a copy that the order starts would be restarted right away. Skip the
+	// restart if the order has a new generation, which restarts the copy anyway.
 	restart := in.restart && in.order.target.Generation == r.order.target.Generation
 	wasStopped := r.order.target.Stopped != ""
 	if restart {
@@ -97,7 +97,7 @@ func (r *runner) handleOrderMessage(ctx context.Context, in *orderMessage) time.
 	}
 	wake := r.acceptOrDeferOrder(ctx, *in.order)
 
-	// A copy that was stopped has ignored the restart request, and is now back in its back-off.
+	// Ask again if the copy was stopped: it ignored the first restart request, and is now waiting out its back-off.
 	if restart && wasStopped && r.sup.Status().Instance == nil {
 		return r.step(ctx, workload.RestartAsked{})
 	}

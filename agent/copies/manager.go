@@ -34,8 +34,8 @@ type Config struct {
 	Packages Packages
 	// Services provides the addresses and the readiness of other apps. Nil: none is known.
 	Services Services
-	// Networks creates the network namespaces of copies that do not use the host's network. Manager.Run runs it. Nil: they
-	// are simulated.
+	// Networks creates the network namespaces of copies that do not use the host's network. The Manager calls its Run
+	// method. If it is nil, the namespaces are simulated.
 	Networks *netns.Host
 	// Secrets provides the values of secrets. Nil: there are none.
 	Secrets Secrets
@@ -43,8 +43,8 @@ type Config struct {
 	// created is the index at which the current app was declared. It is called before every
 	// start except an immediate restart. Optional.
 	Clear func(ctx context.Context, id workload.CopyID, created uint64) error
-	// Data makes the copy's directory hold the data that the mesh has assigned to it. It is called whenever Clear is, and
-	// before the first start on different data. Optional.
+	// Data puts the data that the mesh has assigned to a copy into the copy's directory. It is called before every start,
+	// except an immediate restart on unchanged data. Optional.
 	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
 	// EndOneOff asks the leader to end a one-off command of this host. It is needed only if there are one-offs.
 	EndOneOff func(ctx context.Context, id uint64) error
@@ -52,24 +52,24 @@ type Config struct {
 	Flush func(id workload.CopyID) error
 	// Volumes provides the directories of shared volumes. Nil: there are none.
 	Volumes Volumes
-	// HostPath returns the bind mount, without its Path, for a path of the host, if the host allows that path and has it. ok
-	// is false for an optional path that the host lacks. Nil: the host allows none.
+	// HostPath returns the bind mount for a path of the host, if the host allows that path and has it. The caller fills in
+	// the mount's Path. ok is false for an optional path that the host lacks. If HostPath is nil, the host allows no paths.
 	HostPath func(intent.Mount) (b workload.Bind, ok bool, err error)
-	// Emit records an event and returns its id, or "" on failure. It is called from many goroutines, also between an exit
-	// and the restart. So it may do one write without a flush, and must not wait or wake other goroutines. The returned
-	// announce wakes the event's subscribers; it is called after the restart.
+	// Emit records an event and returns its id, or "" on failure. It is called from many goroutines, including between a
+	// copy's exit and its restart. To keep restarts fast, it may do only one write without a flush, and must not wait or
+	// wake other goroutines. The returned function wakes the event's subscribers; it is called after the restart.
 	Emit func(Event) (id string, announce func())
 	// Starved reports whether this host is so short of CPU, memory or I/O that a check's
 	// timeout should not count against the copy. Nil: never.
 	Starved func() bool
-	// Frozen returns the current freeze of an app. It is called before each step and must
-	// not block. Nil: never frozen. See Look.
+	// Frozen returns the freeze that currently applies to an app. It is called before each supervision step and must not
+	// block. If it is nil, no app is frozen. Call Manager.Look when a freeze changes.
 	Frozen func(app string) workload.Freeze
-	Jitter func() float64 // in [0,1), for back-off; default random
+	Jitter func() float64 // returns a value in [0,1) to vary the back-off; default: random
 	// BootClock returns the id of this boot, empty if unknown, and the uptime. The default
 	// is the host's clock.
 	BootClock func() (boot string, up time.Duration)
-	HostBoot  string        // id of this boot, by which a reboot order names it
+	HostBoot  string        // id of the host's current boot, as reboot orders name it
 	Stable    time.Duration // being ready for this long resets the back-off; default workload.DefaultStable
 	// LastOutput returns the line of a copy's output that explains its exit (see
 	// workload.Cause). It becomes part of a failed copy's reason. Optional.
@@ -167,39 +167,39 @@ type Manager struct {
 	cfg Config
 	log *slog.Logger
 
-	wake          chan struct{} // cap 1: there is something to reconcile
-	freezeChanged chan struct{} // cap 1: Frozen may answer differently
+	wake          chan struct{} // signalled when there is something to reconcile; capacity 1
+	freezeChanged chan struct{} // signalled when the result of Config.Frozen may have changed; capacity 1
 	adopted       chan struct{} // closed when the driver has adopted the running copies
 	wg            sync.WaitGroup
 	pauses        pauseLocks
 	seedMu        sync.Mutex // held while a shared volume is filled from its source
 
-	networkMu sync.Mutex // held while a network is found or made; before mu
+	networkMu sync.Mutex // held while a copy's network is looked up or created; locked before mu
 
-	oneOffsChanged chan struct{} // cap 1: a one-off has begun or ended
+	oneOffsChanged chan struct{} // signalled when a one-off command is assigned or has ended; capacity 1
 
 	diskMu       sync.Mutex // held while a file is written; locked before mu, which is never held during disk I/O
 	stopsUnsaved bool       // guarded by diskMu: the saved local stops are out of date
 
 	mu                   sync.Mutex
 	hasAssignments       bool                                 // assignments have been set
-	index                uint64                               // of the assignments
+	index                uint64                               // Raft index of the current assignments
 	newestAdopted        uint64                               // highest generation of the copies that Run adopted
-	logOutdatedOnce      sync.Once                            // logs that the assignments are older than those copies
+	logOutdatedOnce      sync.Once                            // logs only once that the assignments are older than the adopted copies
 	awaitingConfirmation bool                                 // the assignments are resumed and unconfirmed: no new copy starts
 	confirmed            bool                                 // the mesh has sent or confirmed assignments
-	displaced            map[workload.CopyID]copyOnOldDataDir // found at adoption
+	displaced            map[workload.CopyID]copyOnOldDataDir // adopted copies that still write to a moved or replaced data_dir
 	secrets              map[workload.CopyID]bool             // adopted copies that have files of secrets
-	nets                 map[workload.Handle]workload.Net     // of the adopted copies; read-only
+	nets                 map[workload.Handle]workload.Net     // the network of each adopted copy; read-only
 	claims               map[workload.CopyID]netClaim         // the networks that copies hold
-	orders               map[workload.CopyID]copyOrder        // of the current assignments
+	orders               map[workload.CopyID]copyOrder        // the order for each copy in the current assignments
 	restarts             map[workload.CopyID]bool             // requested restarts that are not yet passed to the runners
 	localStops           localStops
 	leases               heldLeases
 	missedExits          map[workload.CopyID]workload.End // exits of jobs, not yet handed to a runner
 	runners              map[workload.CopyID]*runner
 	oneOffs              map[uint64]*assignedOneOff
-	oneOffIDs            map[workload.CopyID]bool // in use
+	oneOffIDs            map[workload.CopyID]bool // ids in use by one-off commands and scratch copies
 	changed              chan struct{}
 }
 
@@ -234,8 +234,8 @@ func New(cfg Config) (*Manager, error) {
 	}, nil
 }
 
-// Forget removes the state in dir that refers to lease tokens and generations. It is needed before joining another mesh,
-// which counts these from the start.
+// Forget removes the state in dir that refers to lease tokens and generations. Call it before joining another mesh, in which
+// these numbers start over.
 func Forget(dir string) error {
 	var errs []error
 	for _, name := range []string{localFile, leaseFile, memoryDir, filesDir} {
@@ -278,14 +278,14 @@ func (m *Manager) Run(ctx context.Context) error {
 	close(m.adopted)
 	m.loadMissedExits()
 	m.secrets = adoptSecrets(ctx, &m.cfg, adopted)
-	adopted = m.handOverIngress(adopted)
+	adopted = m.handOverIngressProcesses(adopted)
 	m.newestAdopted = newestGeneration(adopted)
 	m.findCopiesOnOldDataDir(adopted)
 	m.nets = adoptNetworks(m.cfg.Networks, adopted)
 
 	defer m.wg.Wait()
 	m.wg.Go(func() { m.cfg.Networks.Run(ctx) })
-	m.wg.Go(func() { m.endOneOffs(ctx) })
+	m.wg.Go(func() { m.endFinishedOneOffsLoop(ctx) })
 	if d, ok := m.cfg.Driver.(workload.Freezer); ok {
 		m.wg.Go(func() { m.syncFreezeToDriver(ctx, d) })
 	}
@@ -326,7 +326,7 @@ func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool
 		if r == nil {
 			r = m.newRunner(id, nil, nil)
 			r.missedExit = m.takeMissedExit(id)
-			r.view = runnerView{version: o.target.Version, st: workload.Status{Generation: o.target.Generation, State: workload.StatePending}}
+			r.view = publishedRunnerState{version: o.target.Version, st: workload.Status{Generation: o.target.Generation, State: workload.StatePending}}
 			m.launchRunner(ctx, r)
 		}
 		o := m.effectiveOrder(o)

@@ -22,18 +22,18 @@ const (
 type supervisionStore struct {
 	path  string
 	clock func() (boot string, up time.Duration)
-	last  workload.Memory // on disk
+	last  workload.Memory // the state that was last saved to disk or loaded from it
 
 	// A job's completed generation has a second file, so that the loss of either file does
 	// not run the job again.
 	donePath string
-	done     jobCompletionFile // in that file
+	done     jobCompletionFile // current content of the file at donePath
 }
 
 // jobCompletionFile is the content of the second file that records a job's completed generation.
 type jobCompletionFile struct {
 	Completed uint64 `json:"completed"`
-	Begun     uint64 `json:"begun,omitempty"` // see workload.Memory
+	Begun     uint64 `json:"begun,omitempty"` // the last generation that was started, for a job that must not run twice
 }
 
 // supervisorStateFile is a workload.Memory on disk. Its times are milliseconds on the boot clock,
@@ -152,7 +152,7 @@ func (m *supervisionStore) saveState(now time.Time, mem workload.Memory) error {
 		f.RetryAtMS = ms(mem.RetryAt)
 	}
 
-	write := replaceFile
+	write := writeJSONWithoutFlush
 	if mem.Completed != m.last.Completed {
 		write = writeFile
 	}
@@ -170,8 +170,8 @@ func (m *supervisionStore) remove() error {
 	return errors.Join(os.RemoveAll(m.donePath), os.RemoveAll(m.path))
 }
 
-// replaceFile atomically replaces path by v as JSON, without a flush.
-func replaceFile(path string, v any) error {
+// writeJSONWithoutFlush atomically replaces path by v as JSON, without a flush.
+func writeJSONWithoutFlush(path string, v any) error {
 	b, err := durable.Marshal(fileFormat, v)
 	if err != nil {
 		return err

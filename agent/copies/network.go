@@ -16,16 +16,16 @@ type copyNet struct {
 	m  *Manager
 	id workload.CopyID
 
-	netClaim                 // zero: none is held
-	version  string          // of the copy when it took the network
-	place    netns.Place     // the placement that the network was last checked against
-	changed  <-chan struct{} // closed when the place or the owner's network may have changed; nil: neither matters
+	netClaim                 // the network that the copy uses; zero if it has none
+	version  string          // the copy's version when it claimed the network
+	place    netns.Place     // address block and device group that the network was last checked against
+	changed  <-chan struct{} // closed when the address block or a shared network may have changed; nil if irrelevant
 }
 
 // setClaim makes a claimed network the copy's current network.
 func (c *copyNet) setClaim(claim netClaim, version string) {
 	c.netClaim, c.version, c.place, c.changed = claim, version, netns.Place{}, nil
-	if claim.Addr.IsValid() || c.isOwnedByOtherApp() { // the placement or the owner may have changed already
+	if claim.Addr.IsValid() || c.isOwnedByOtherApp() { // force a check: the address block or the network's owner may have changed already
 		now := make(chan struct{})
 		close(now)
 		c.changed = now
@@ -46,8 +46,8 @@ func (c *copyNet) matchesVersion(o *copyOrder) bool {
 	return c.Namespace != "" && c.version == o.target.Version && !o.app.Run.HostNetwork()
 }
 
-// wantedNetwork returns the network that o needs, and where that gets its address. The result's waits field says if o has to
-// wait for either.
+// wantedNetwork returns the network that an order needs, and the address block and device group for it. If either is not
+// available yet, the request's field waits gives the reason.
 func (c *copyNet) wantedNetwork(o *copyOrder) (w netRequest, at netns.Place) {
 	w = netRequest{owner: workload.NetOwner{ID: o.id, Version: o.target.Version}, needsAddr: o.app.Run.OwnNetwork()}
 	if app := o.app.Run.NetworkApp(); app != "" {
@@ -75,7 +75,7 @@ func (c *copyNet) ensureNetwork(o *copyOrder, fastRestart bool) *workload.StartF
 		c.release()
 		return nil
 	}
-	if c.matchesVersion(o) && c.m.cfg.Networks.Usable(c.Net) && c.syncPlacement(!fastRestart) == nil {
+	if c.matchesVersion(o) && c.m.cfg.Networks.Usable(c.Net) && c.syncAddressBlockAndGroup(!fastRestart) == nil {
 		return nil
 	}
 
@@ -99,9 +99,9 @@ func (c *copyNet) ensureNetwork(o *copyOrder, fastRestart bool) *workload.StartF
 
 var errOtherBlock = errors.New("its host has another block of addresses")
 
-// syncPlacement updates the device group of the copy's network if the app's placement has changed, or if force is set. It
+// syncAddressBlockAndGroup updates the device group of the copy's network if the app's placement has changed, or if force is set. It
 // returns an error if the copy needs a new network.
-func (c *copyNet) syncPlacement(force bool) error {
+func (c *copyNet) syncAddressBlockAndGroup(force bool) error {
 	if c.isOwnedByOtherApp() {
 		w := c.m.networkToShareWith(c.id, c.owner.ID.App)
 		if w.waits == "" && (w.owner != c.owner || w.held.Namespace != "" && w.held != c.Net) {
@@ -136,7 +136,7 @@ func (c *copyNet) syncPlacement(force bool) error {
 // applyTo returns spec with the copy's network set.
 func (c *copyNet) applyTo(spec workload.Spec) workload.Spec {
 	if spec.Container != nil && spec.Container.Net != c.Net {
-		spec.Container = new(*spec.Container) // the order shares it
+		spec.Container = new(*spec.Container) // clone before changing it: the order shares this struct
 		if spec.Container.Net = c.Net; c.isOwnedByOtherApp() {
 			spec.Container.NetOf = c.owner
 		}
@@ -144,15 +144,15 @@ func (c *copyNet) applyTo(spec workload.Spec) workload.Spec {
 	return spec
 }
 
-// restartIfNetworkStale restarts a running copy whose network no longer fits its address block, or the copy whose network it
-// shares. A job is not restarted for the latter reason. It returns the time of the next step, which is wake if nothing
-// changes.
+// restartIfNetworkStale restarts a running copy that needs a new network: its address block has changed, or the copy whose
+// network it shares now has another one. A job that shares another app's network is not restarted. The result is the time of
+// the next step, which is the argument wake if there is no restart.
 func (r *runner) restartIfNetworkStale(ctx context.Context, wake time.Time) time.Time {
 	guest := r.net.isOwnedByOtherApp()
 	if r.net.changed = r.m.cfg.Services.Changed(); guest {
 		r.net.changed = r.m.Changed()
 	}
-	if err := r.net.syncPlacement(false); err != nil && r.handle != nil && (!guest || !r.handle.Instance().Spec.Once) {
+	if err := r.net.syncAddressBlockAndGroup(false); err != nil && r.handle != nil && (!guest || !r.handle.Instance().Spec.Once) {
 		return r.step(ctx, workload.RestartAsked{Why: "it needs a new network: " + err.Error()})
 	}
 	return wake

@@ -29,12 +29,12 @@ func netClaimOf(spec workload.Spec, n workload.Net) netClaim {
 type netRequest struct {
 	owner     workload.NetOwner
 	needsAddr bool         // the network needs an IP address
-	held      workload.Net // for a guest: the network that the owner has now, if any
+	held      workload.Net // if another app's network is shared: the network that its owner has now, if any
 	waits     string       // why the network is not available yet
 }
 
-// networkToShareWith returns the network that a guest copy should share with an app. Among several copies of that app it
-// prefers one that is not stopped, then the one with the guest's number, and then the lowest number.
+// networkToShareWith returns the network for guest, a copy that runs in the network of another app. Among several copies of
+// that app it prefers one that is not stopped, then the one with the guest's number, and then the lowest number.
 func (m *Manager) networkToShareWith(guest workload.CopyID, app string) netRequest {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -31,7 +31,7 @@ type OneOff struct {
 const (
 	oneOffClaimTimeout   = 30 * time.Second // how long the assignment and the user's request wait for each other
 	oneOffPoll           = 100 * time.Millisecond
-	oneOffNoticeEvery    = 3 * time.Second // between two calls of Waits
+	oneOffNoticeEvery    = 3 * time.Second // minimum time between two calls of OneOff.Waits
 	oneOffCleanupTimeout = 30 * time.Second
 )
 
@@ -41,8 +41,8 @@ var errOneOffEnded = errors.New("the mesh has ended the command, because its app
 type assignedOneOff struct {
 	assignment topology.Assignment
 	noRoot     bool
-	due        time.Time               // when to ask the leader to end it, unless it runs
-	claimed    bool                    // a request has used it; it allows only one command
+	due        time.Time               // when to ask the leader to end the one-off, if its command is not running
+	claimed    bool                    // a request has used this assignment, which allows only one command
 	cancel     context.CancelCauseFunc // set while the command runs
 }
 
@@ -64,9 +64,9 @@ func (m *Manager) setOneOffs(s topology.HostAssignments) {
 	}
 }
 
-// endOneOffs asks the leader to end each one-off that has finished or was never used, until ctx ends. It then cancels the
+// endFinishedOneOffsLoop asks the leader to end each one-off that has finished or was never used, until ctx ends. It then cancels the
 // commands that are running.
-func (m *Manager) endOneOffs(ctx context.Context) {
+func (m *Manager) endFinishedOneOffsLoop(ctx context.Context) {
 	for retry := (<-chan time.Time)(nil); ; {
 		select {
 		case <-m.oneOffsChanged:
@@ -129,12 +129,12 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 
 	req.Begins(r.id.Owner())
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
-	defer r.clearOneOff(ctx)
+	defer r.cleanUpOneOff(ctx)
 	if err := r.startOneOff(ctx, req.Waits); err != nil {
 		return workload.Exit{}, err
 	}
 	m.mu.Lock()
-	m.notifyChanged() // for OneOffNetworks
+	m.notifyChanged() // the result of OneOffNetworks has changed
 	m.mu.Unlock()
 
 	select {
@@ -165,7 +165,7 @@ func (m *Manager) claimOneOff(ctx context.Context, req OneOff, cancel context.Ca
 	for nth := 1; nth <= workload.MaxOneOffs; nth++ {
 		if id := workload.CopyID(o.assignment.Placement.Key()).OneOff(nth); m.runners[id] == nil && !m.oneOffIDs[id] {
 			o.claimed, o.cancel, m.oneOffIDs[id] = true, cancel, true
-			m.wg.Add(1) // safe: endOneOffs is in the group and still runs, or it would have marked o as claimed
+			m.wg.Add(1) // no race with wg.Wait: while o was unclaimed, endFinishedOneOffsLoop is still running in wg
 			return o, m.newRunner(id, nil, nil), nil
 		}
 	}
@@ -214,7 +214,7 @@ func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) 
 	case len(words) == 0:
 	case run.Image == "" || req.Entrypoint != nil:
 		run.Command, run.Args = words, nil
-	case app.Service != "": // Command is the entrypoint of a Compose file
+	case app.Service != "": // for a Compose service, Command holds the entrypoint, so keep it
 		run.Args = words
 	default:
 		run.Command, run.Args = nil, words
@@ -268,8 +268,8 @@ func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error 
 	}
 }
 
-// clearOneOff kills the remaining processes of a one-off, and removes its resources from the host.
-func (r *runner) clearOneOff(ctx context.Context) {
+// cleanUpOneOff kills the remaining processes of a one-off, and removes its resources from the host.
+func (r *runner) cleanUpOneOff(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), oneOffCleanupTimeout)
 	defer cancel()
 	r.checks.endInstance()

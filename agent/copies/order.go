@@ -19,22 +19,22 @@ import (
 type copyOrder struct {
 	id          workload.CopyID
 	target      workload.Target
-	spec        workload.Spec // without Package
-	app         intent.App    // as assigned, with its placeholders
+	spec        workload.Spec // spec for the driver; its Package is filled in later
+	app         intent.App    // the app's declaration as assigned, with placeholders unfilled
 	ports       map[string]int
 	checks      []intent.Check
 	smokeChecks []intent.Check
-	smokeID     uint64 // each new value requests one run of smokes; 0: no request
+	smokeID     uint64 // each new value requests one run of the smoke checks; 0 requests none
 	fault       error  // why the assignment is invalid; nil: it is valid
-	unfilled    string // why a reference or a secret is not filled yet; empty: all are
+	unfilled    string // why a placeholder for an address or secret cannot be filled yet; empty if all are
 	secretLost  bool   // the mesh cannot provide a secret
 
-	contents map[string]workload.Secret // of its files, by their keys; they may hold secrets
+	contents map[string]workload.Secret // contents of the app's files, by file key; they may hold secrets
 	seeds    []volumeSeed
 
 	data      topology.Data
 	borrowed  []topology.Borrowed
-	created   uint64 // index at which its app was declared
+	created   uint64 // Raft index at which the copy's app was declared
 	singleton bool   // the copy runs only under a lease
 }
 
@@ -66,9 +66,9 @@ func newOrder(cfg *Config, a topology.Assignment) copyOrder {
 
 	o.spec = workload.Spec{
 		ID: o.id, Version: p.Version, Generation: p.Generation,
-		User: app.Run.User, Dir: app.Run.Dir, Volumes: driverVolumes(app),
+		User: app.Run.User, Dir: app.Run.Dir, Volumes: driverMountedVolumes(app),
 		CPU: app.Resources.MaxCPU(), Memory: int64(app.Resources.MaxMemory()),
-		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasLowPort(app)},
+		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasPrivilegedPort(app)},
 		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
 		MayEnd:   policy.MayEnd,
 		Once:     app.Once || app.Schedule != "",
@@ -94,7 +94,7 @@ func (o copyOrder) withPlaceholdersFilled(cfg *Config) copyOrder {
 	o.spec.Command, o.spec.Env = f.fillAll(o.app.Run.Command), f.fillEnv(o.app.Run.Env)
 	o.spec.Settings.RuntimeDir = f.fill(o.app.Run.RuntimeDir)
 	if o.spec.Container != nil {
-		o.spec.Container = new(*o.spec.Container) // the earlier order shares it
+		o.spec.Container = new(*o.spec.Container) // clone before changing it: the earlier order shares this struct
 		o.spec.Container.Args = f.fillAll(o.app.Run.Args)
 		o.spec.Container.Hostname = f.fill(o.app.Run.Hostname)
 		if o.app.Run.Hostname == "" && !o.app.Run.HostNetwork() {
@@ -127,19 +127,19 @@ func (o copyOrder) isSelectingCheck(check int) bool {
 	return check < len(o.checks) && o.checks[check].Selects != ""
 }
 
-// driverVolumes returns the volumes that the driver mounts at a path of their own. A volume without a path is STATE_DIR,
+// driverMountedVolumes returns the volumes that the driver mounts at a path of their own. A volume without a path is STATE_DIR,
 // which every copy has. See also volumeBinds.
-func driverVolumes(app intent.App) (out []workload.Volume) {
+func driverMountedVolumes(app intent.App) (out []workload.Volume) {
 	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
-		if path := app.Volumes[name].Path; path != "" && !isBind(app.Volumes[name]) {
+		if path := app.Volumes[name].Path; path != "" && !needsBindMount(app.Volumes[name]) {
 			out = append(out, workload.Volume{Name: name, Path: path})
 		}
 	}
 	return out
 }
 
-// hasLowPort reports whether the app declares a port that takes a privilege to bind.
-func hasLowPort(app intent.App) bool {
+// hasPrivilegedPort reports whether the app declares a port that takes a privilege to bind.
+func hasPrivilegedPort(app intent.App) bool {
 	for _, p := range app.Ports {
 		if p.Static > 0 && p.Static < topology.FirstUnprivilegedPort {
 			return true
@@ -171,8 +171,8 @@ func (f *placeholderFiller) fillAll(in []string) []string {
 	return out
 }
 
-// replacedPort is the prefix of a PORT_<NAME> variable in a spec whose app sets that variable itself. Drivers record a
-// variable with this prefix, but do not pass it to the copy.
+// replacedPort is put before the name of a generated PORT_<NAME> variable if the app sets that variable itself. Drivers
+// record a variable with this prefix, but do not pass it to the copy.
 const replacedPort = "GANGLION_"
 
 // fillEnv fills the declared environment, and adds a PORT_<NAME> variable for each port.

@@ -41,8 +41,8 @@ func TestPlaceholdersAreFilledEverywhere(t *testing.T) {
 	if o.spec.SelfHeal {
 		t.Error("PID 1 may restart a singleton")
 	}
-	if !maps.Equal(portsOf(o.spec), map[string]int{"http-alt": 20001}) {
-		t.Errorf("ports read back: %v", portsOf(o.spec))
+	if !maps.Equal(portsFromEnv(o.spec), map[string]int{"http-alt": 20001}) {
+		t.Errorf("ports read back: %v", portsFromEnv(o.spec))
 	}
 }
 

@@ -19,7 +19,7 @@ func (m *Manager) supervise(ctx context.Context, r *runner) {
 		}
 		m.log.Error("the supervisor of a copy has panicked; the others go on", "copy", r.id.String(), "error", err, "stack", panics.Stack(err))
 		tried, starting := r.reportPanic(err)
-		if starting { // a process may run under the lease, which a new runner could give back
+		if starting { // wait: a singleton may have started, and a new runner could give its lease back
 			sleep.For(ctx, panics.LastRetry)
 		}
 		if !r.awaitNewOrderOrRestart(ctx, tried, wait) {
@@ -49,8 +49,8 @@ func (r *runner) reportPanic(err error) (tried *copyOrder, starting bool) {
 	return tried, r.lease.token != 0 && r.handle == nil
 }
 
-// awaitNewOrderOrRestart waits up to limit for a restart request or an order other than tried. It returns false if ctx ends
-// first.
+// awaitNewOrderOrRestart waits up to limit for a restart request, or for an order that differs from the one already tried.
+// It returns false if ctx ends first.
 func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, limit time.Duration) bool {
 	over := time.After(limit)
 	for {
@@ -60,7 +60,7 @@ func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, l
 		case <-over:
 			return true
 		case <-r.inbox.wakeup:
-			r.inbox.refuseActions()
+			r.inbox.failPendingActions()
 			if in := r.inbox.take(); in != nil && (in.restart || !isSameOrder(in.order, tried)) {
 				return true
 			}
@@ -68,7 +68,8 @@ func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, l
 	}
 }
 
-// isSameOrder reports whether two orders ask for the same generation and the same stop. Two nil orders are the same.
+// isSameOrder reports whether two orders have the same generation and the same reason, if any, for being stopped. Two nil
+// orders are the same.
 func isSameOrder(a, b *copyOrder) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -78,7 +79,7 @@ func isSameOrder(a, b *copyOrder) bool {
 
 // replaceRunner puts a new runner in the place of old. It adopts the copy, as after a restart of the agent.
 func (m *Manager) replaceRunner(old *runner) *runner {
-	defer old.inbox.refuseActions()
+	defer old.inbox.failPendingActions()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.newRunner(old.id, old.handle, old.duplicates)

@@ -13,20 +13,20 @@ import (
 )
 
 // Pause freezes every process that can write to the directory of one of the copies, for at most limit. That includes the
-// copies that borrow a volume for writing. The returned Resume ends the pause. It fails if the pause did not hold throughout:
-// limit passed (workload.ErrPauseLimit), or a copy exited or was started, restarted or stopped. An attached command that
-// would begin meanwhile waits for the end of the pause. A copy that does not run, or that this host does not know, can be
+// copies that borrow a volume for writing. The returned Resume function ends the pause. Resume returns an error if the pause
+// was broken: the limit passed (workload.ErrPauseLimit), or a copy exited or was started, restarted or stopped. A command
+// that is attached during the pause waits for its end. A copy that does not run, or that this host does not know, can be
 // paused too.
 //
-// Pause first waits for an earlier pause of each copy, for a start or stop in progress, and for a
-// check that is repeated because of a pause. ctx bounds only the call. Resume may be called again.
+// Pause first waits for an earlier pause of each copy, for a start or stop in progress, and for a check that is repeated
+// because of a pause. ctx bounds this call, not the pause itself. Resume may be called more than once.
 func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (p workload.Pause, err error) {
 	driver, ok := m.cfg.Driver.(workload.Pauser)
 	if !ok {
 		return p, fmt.Errorf("pause %s: the driver of this host cannot pause copies", ids[0])
 	}
 	select {
-	case <-m.adopted: // before that, the driver would take a running copy for a stopped one
+	case <-m.adopted: // before adoption, the driver would mistake a running copy for a stopped one
 	case <-ctx.Done():
 		return p, fmt.Errorf("pause %s: wait for the adoption of copies: %w", ids[0], ctx.Err())
 	}
@@ -43,10 +43,10 @@ func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.D
 		return err
 	})
 
-	for _, w := range writers { // lock all before pausing any, so that no copy is paused during this wait; sorted, against deadlock
+	for _, w := range writers { // take all locks first, so that no copy is paused while waiting; sorted to avoid deadlock
 		lock := m.pauses.lockOf(w)
 		if err := lock.lock(ctx); err != nil {
-			_ = finish() // it only releases the locks
+			_ = finish() // nothing is paused yet, so this only releases the locks
 			return p, fmt.Errorf("pause %s: wait for another pause or a check: %w", w, err)
 		}
 		lock.edges.Add(1)
@@ -58,7 +58,7 @@ func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.D
 	}
 
 	if p, err = driver.Pause(ctx, writers, limit); err != nil {
-		_ = finish() // err is the cause
+		_ = finish() // release the locks; the error to return is the driver's
 		return p, err
 	}
 	ends = append(ends, p.Resume)
@@ -79,8 +79,8 @@ func (m *Manager) copiesWritingToDirsOf(ids []workload.CopyID) (writers []worklo
 	return slices.Compact(writers)
 }
 
-// pauseSlack is how long after its limit the Manager ends a pause by itself. It lets the driver's limit pass first, so that
-// Resume reports that.
+// pauseSlack is how long after a pause's time limit the Manager ends the pause itself. The delay lets the driver's limit
+// expire first, so that Resume reports the expiry.
 const pauseSlack = 10 * time.Millisecond
 
 // pauseLocks holds a pauseLock for each copy that was ever paused.
@@ -88,8 +88,8 @@ type pauseLocks struct{ locks sync.Map }
 
 // pauseLock is held by one pause of a copy, or by one check that no pause may overlap.
 type pauseLock struct {
-	held  chan struct{} // cap 1
-	edges atomic.Uint64 // counts the beginnings and ends of pauses; odd during one
+	held  chan struct{} // channel of capacity 1 that is full while the lock is held
+	edges atomic.Uint64 // incremented when a pause begins and when it ends, so it is odd during a pause
 }
 
 func (p *pauseLocks) lockOf(id workload.CopyID) *pauseLock {
@@ -115,9 +115,9 @@ func (t *pauseLock) lock(ctx context.Context) error {
 
 func (t *pauseLock) unlock() { <-t.held }
 
-// probeUnpaused returns the result of a probe that no pause has influenced. A probe that overlaps a pause and does not pass
+// probeWithRetryAfterPause returns the result of a probe that no pause has influenced. A probe that overlaps a pause and does not pass
 // is repeated, and the next pause waits for it. Frequent pauses therefore cannot hide a copy that hangs.
-func (p *pauseLocks) probeUnpaused(ctx context.Context, id workload.CopyID, probe func() workload.Probed) workload.Probed {
+func (p *pauseLocks) probeWithRetryAfterPause(ctx context.Context, id workload.CopyID, probe func() workload.Probed) workload.Probed {
 	before := p.pauseTransitionCount(id)
 	result := probe()
 	if result.Outcome == workload.Passed || before%2 == 0 && p.pauseTransitionCount(id) == before {

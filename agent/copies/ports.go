@@ -22,8 +22,9 @@ import (
 // once.
 const takenPortTTL = 10 * time.Minute
 
-// How long a copy waits for a static port before it counts as failed, if a listener or only connections use the port. A
-// closed connection may spend a minute in FIN_WAIT2 and another in TIME_WAIT.
+// How long a copy waits for a busy static port before it counts as failed. listenerTimeout applies if another program
+// listens on the port, and connectionTimeout if only connections use it. A closed connection may spend a minute in FIN_WAIT2
+// and another in TIME_WAIT.
 const (
 	listenerTimeout   = 5 * time.Second
 	connectionTimeout = 130 * time.Second
@@ -39,9 +40,9 @@ func (b takenPorts) current(now time.Time) []int {
 	return slices.Sorted(maps.Keys(b))
 }
 
-// probePorts tries to bind each port of an order. It returns nil if all are
+// checkPortsFree tries to bind each port of an order. It returns nil if all are
 // free.
-func (r *runner) probePorts(o *copyOrder) *workload.StartFailed {
+func (r *runner) checkPortsFree(o *copyOrder) *workload.StartFailed {
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(o.ports)) {
 		port := o.ports[name]
@@ -50,11 +51,11 @@ func (r *runner) probePorts(o *copyOrder) *workload.StartFailed {
 			continue
 		}
 
-		if other, ok := r.m.portHolder(port, o.id); ok {
+		if other, ok := r.m.copyAboutToReleasePort(port, o.id); ok {
 			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: fmt.Sprintf("waits for port %d (%s), which %s is about to leave", port, name, other)}
 		}
 		if o.app.Ports[name].Static != 0 {
-			return staticPortTaken(name, port, o.app.Ports[name])
+			return staticPortInUseFailure(name, port, o.app.Ports[name])
 		}
 		r.takenPorts[port] = now
 		return &workload.StartFailed{Kind: workload.FailedPort, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; waits for another", port, name)}
@@ -62,8 +63,8 @@ func (r *runner) probePorts(o *copyOrder) *workload.StartFailed {
 	return nil
 }
 
-// staticPortTaken returns the failed start for a static port that cannot be bound.
-func staticPortTaken(name string, port int, declared intent.Port) *workload.StartFailed {
+// staticPortInUseFailure returns the failed start for a static port that cannot be bound.
+func staticPortInUseFailure(name string, port int, declared intent.Port) *workload.StartFailed {
 	if !hasListener(port) && (!declared.UDP() || isPortFree(port, intent.Port{Protocol: intent.ProtocolUDP})) {
 		return &workload.StartFailed{
 			Kind: workload.FailedTaken, Patience: connectionTimeout,
@@ -88,7 +89,7 @@ func hasListener(port int) bool {
 		}
 		defer f.Close()
 		lines := bufio.NewScanner(f)
-		lines.Scan() // the heading
+		lines.Scan() // skip the header line
 		for lines.Scan() {
 			fields := strings.Fields(lines.Text()) // number, local address, remote address, state
 			if len(fields) < 4 || fields[3] != stateListen {
@@ -116,8 +117,8 @@ func isPortFree(port int, declared intent.Port) bool {
 	return (!declared.TCP() || free(net.Listen("tcp", addr))) && (!declared.UDP() || free(net.ListenPacket("udp", addr)))
 }
 
-// portHolder returns another copy of this host that holds port and is about to release it.
-func (m *Manager) portHolder(port int, id workload.CopyID) (workload.CopyID, bool) {
+// copyAboutToReleasePort returns another copy of this host that holds port and is about to release it.
+func (m *Manager) copyAboutToReleasePort(port int, id workload.CopyID) (workload.CopyID, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, r := range m.runners {

@@ -23,25 +23,25 @@ type CopyReport struct {
 	topology.CopyObs
 
 	ID        workload.CopyID
-	Token     uint64                 // of the lease that the process runs under
+	Token     uint64                 // token of the lease that the process runs under
 	Net       workload.Net           // zero for a copy on the host's network
 	NetApp    string                 // the app that owns Net
-	Ports     map[string]int         // read-only
+	Ports     map[string]int         // port numbers by name; read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
-	Selects   []string               // the declared ports whose copies a check selects
+	Selects   []string               // ports whose traffic goes only to the copies that pass a selecting check
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
-	Doubtful  bool                   // it should get traffic only if no other copy can take it
+	Doubtful  bool                   // the copy should get traffic only if no other copy can take it
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
 	Timeouts  int                    // how many of the latest failures were timeouts
 }
 
-// runnerView is the state that a runner last published for reports.
-type runnerView struct {
+// publishedRunnerState is the state that a runner last published for reports.
+type publishedRunnerState struct {
 	version    string
 	st         workload.Status
 	heldPorts  map[string]int // ports of the running instance
-	ports      map[string]int // ports to show
+	ports      map[string]int // ports to show in the copy's report
 	takenPorts []int
 	net        netClaim
 
@@ -51,11 +51,11 @@ type runnerView struct {
 	loading    bool
 	loadFailed bool
 
-	pending      *waitingCopyOrder // an order that waits for its package; nil: none
-	olderInForce bool              // an earlier order is in force meanwhile
+	pending      *waitingCopyOrder // the next order, if its copy cannot start yet; otherwise nil
+	olderInForce bool              // an earlier order stays in force while the pending one waits
 	smoke        smokeRun
-	bestReady    time.Duration // see longestReadyPeriod
-	lastOutput   string        // see lastOutput
+	bestReady    time.Duration // longest completed period for which this generation was ready
+	lastOutput   string        // line of output that explains the copy's exit, failure or loss of readiness
 }
 
 // Reports returns all copies of this host, ordered by app and number.
@@ -75,7 +75,7 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 	for _, id := range slices.SortedFunc(maps.Keys(m.runners), workload.CopyID.Compare) {
 		r := m.runners[id]
 		rep := r.view.report(id, now)
-		r.viewAge.correctReport(&rep, now)
+		r.viewAge.markNotReadyIfStale(&rep, now)
 		rep.Token = r.lease.token
 		if s := m.displaced[id]; s.why != "" && s.pid == rep.Pid && rep.Why == "" {
 			rep.Why = s.why
@@ -115,7 +115,7 @@ func (m *Manager) notifyChanged() {
 	m.changed = make(chan struct{})
 }
 
-func (v *runnerView) report(id workload.CopyID, now time.Time) CopyReport {
+func (v *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyReport {
 	rep := CopyReport{
 		CopyObs: topology.CopyObs{
 			Version: v.version, Generation: v.st.Generation,
@@ -162,7 +162,7 @@ func (v *runnerView) report(id workload.CopyID, now time.Time) CopyReport {
 }
 
 // sameReportAs reports whether two views give the same report, apart from ages.
-func (v *runnerView) sameReportAs(o *runnerView) bool {
+func (v *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 	a, b := v.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
 		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
@@ -171,9 +171,9 @@ func (v *runnerView) sameReportAs(o *runnerView) bool {
 		a.Doubtful == b.Doubtful && v.st.Crashes == o.st.Crashes
 }
 
-// portsOf reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may
+// portsFromEnv reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may
 // no longer have.
-func portsOf(spec workload.Spec) map[string]int {
+func portsFromEnv(spec workload.Spec) map[string]int {
 	var out map[string]int
 	for k, v := range spec.Env {
 		name, ok := strings.CutPrefix(strings.TrimPrefix(k, replacedPort), "PORT_")
@@ -191,8 +191,8 @@ func portsOf(spec workload.Spec) map[string]int {
 
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
-	st := r.load.maskReadiness(r.sup.Status())
-	v := runnerView{version: r.order.target.Version, st: st, loading: r.load.pending, loadFailed: r.load.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.order.ports, takenPorts: r.takenPorts.current(time.Now())}
+	st := r.load.notReadyUntilLoaded(r.sup.Status())
+	v := publishedRunnerState{version: r.order.target.Version, st: st, loading: r.load.pending, loadFailed: r.load.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.order.ports, takenPorts: r.takenPorts.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied
@@ -208,7 +208,7 @@ func (r *runner) publish() {
 		v.olderInForce = st.Instance != nil || r.order.target.Stopped == ""
 	}
 
-	was := r.view.st // no lock: only this goroutine writes it
+	was := r.view.st // no lock is needed: only this goroutine writes r.view
 	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && !r.load.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(was, st), r.history.lastOutput(st)
 

@@ -20,9 +20,9 @@ type runner struct {
 	// Shared with the Manager, under m.mu.
 	inbox mailbox
 	lease copyLease
-	view  runnerView
+	view  publishedRunnerState
 
-	viewAge reportStaleness // has a lock of its own
+	viewAge reportStaleness // tracks how stale view is; has a lock of its own
 
 	// The rest belongs to the runner's goroutine.
 	sup        *workload.Supervisor
@@ -39,24 +39,24 @@ type runner struct {
 
 	order             copyOrder
 	pending           *waitingCopyOrder  // the next order, which cannot start yet; nil: none
-	scratch           *scratchCopyConfig // set for a scratch copy
-	waited            time.Duration      // how long the current order was awaited
+	scratch           *scratchCopyConfig // set only for a scratch copy, which tests a backup
+	waited            time.Duration      // how long the current order was pending before it was accepted
 	dependencies      dependencyWait
-	servicesChanged   <-chan struct{} // closed when the latest order may get its dependencies; nil: it has them
-	secretsChanged    <-chan struct{} // the same for the order's secrets
+	servicesChanged   <-chan struct{} // closed when an awaited address or app may be available; nil if nothing is awaited
+	secretsChanged    <-chan struct{} // closed when an awaited secret may have arrived; nil if nothing is awaited
 	dataInPlace       uint64          // ID of the data that the copy's directory is known to hold
-	hasData           bool            // the copy had volumes when the runner was made; its first order may come later
+	hasData           bool            // the copy had volumes when the runner was created; known before its first order
 	flushedGeneration uint64          // the generation whose start has flushed the volumes
 	seededGeneration  uint64          // the generation whose volumes have been filled from their sources
-	prepared          bool            // order.spec has its package
+	prepared          bool            // the package directory is set in order.spec
 
 	lenders []workload.CopyID // the copies whose volumes this copy writes to, as of its latest start or the runner's creation
 
 	handle       workload.Handle // nil: the copy does not run
 	exits        <-chan workload.Exit
 	heldPorts    map[string]int // ports of the running instance
-	keeper       keeperFreeze
-	stopDuration time.Duration // of the last stop
+	keeper       keeperProcessFreezeState
+	stopDuration time.Duration // how long the last stop of the copy took
 
 	duplicates     []workload.Handle // duplicate instances, found at adoption
 	missedExit     *workload.End     // an exit that happened while no agent ran; nil: none
@@ -68,7 +68,7 @@ type runner struct {
 func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates []workload.Handle) *runner {
 	leased, _ := main.(workload.Leased)
 	r := &runner{
-		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.orders[id].data.ID != 0, lenders: m.orders[id].volumeLenders(),
+		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.orders[id].data.ID != 0, lenders: m.orders[id].ownersOfWritableVolumes(),
 		sup:        workload.NewSupervisor(m.cfg.Jitter),
 		inbox:      mailbox{mu: &m.mu, wakeup: make(chan struct{}, 1)},
 		lease:      copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.leases, leased: leased},
@@ -83,14 +83,14 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	r.checks.net = &r.net
 
-	if leased != nil { // before Leases or Ended can see this runner
+	if leased != nil { // set the token now, before Manager.Leases or Manager.Ended can see this runner
 		r.lease.token = leased.Lease().Token
 	}
 	if main != nil {
 		inst := main.Instance()
 		r.releaser.ranImage, r.checks.binds = inst.Spec.Container != nil, inst.Spec.Binds
 		r.net.setClaim(netClaimOf(inst.Spec, m.nets[main]), inst.Spec.Version)
-		r.view = runnerView{version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
+		r.view = publishedRunnerState{version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}
 	return r
 }
@@ -101,7 +101,7 @@ func (r *runner) run(ctx context.Context) {
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.checks.wg.Wait()
 	defer r.load.stop()
-	defer r.inbox.refuseActions()
+	defer r.inbox.failPendingActions()
 	defer cancel()
 
 	if !r.stopDuplicates(ctx) {
@@ -117,7 +117,7 @@ func (r *runner) run(ctx context.Context) {
 	if r.handle != nil {
 		r.checkForPendingDump()
 		r.exits = r.handle.Exited()
-		r.heldPorts = portsOf(r.handle.Instance().Spec)
+		r.heldPorts = portsFromEnv(r.handle.Instance().Spec)
 		wake = r.step(ctx, workload.Adopted{Instance: r.handle.Instance()})
 	}
 
@@ -127,7 +127,7 @@ func (r *runner) run(ctx context.Context) {
 		select {
 		case exit, ok := <-r.exits:
 			if !ok {
-				// The channel normally closes after an exit. Without one the driver was closed,
+				// The channel normally closes after delivering an exit. If it closes without an exit, the driver was closed,
 				// and the copy runs unwatched until the next agent adopts it.
 				r.exits = nil
 				if r.handle != nil {
@@ -141,15 +141,15 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.pending.changed():
 			wake = r.acceptOrDeferOrder(ctx, r.pending.order)
 		case <-r.servicesChanged:
-			wake = r.acceptOrDeferOrder(ctx, r.pending.orderOr(r.order))
+			wake = r.acceptOrDeferOrder(ctx, r.pending.pendingOrCurrentOrder(r.order))
 		case <-r.secretsChanged:
-			wake = r.acceptOrDeferOrder(ctx, r.pending.orderOr(r.order))
+			wake = r.acceptOrDeferOrder(ctx, r.pending.pendingOrCurrentOrder(r.order))
 		case <-r.net.changed:
 			wake = r.restartIfNetworkStale(ctx, wake)
 		case <-r.dependencies.expired:
 			wake = r.acceptOrDeferOrder(ctx, r.pending.order)
 		case p := <-r.checks.results:
-			if r.load.updates != nil && !r.order.isSelectingCheck(p.result.Check) { // a load may keep the program from answering
+			if r.load.updates != nil && !r.order.isSelectingCheck(p.result.Check) { // count the check as passed: a program that is loading a dump may not answer
 				p.result.Outcome = workload.Passed
 			}
 			if p.instanceCtx == r.checks.instanceCtx {
@@ -189,7 +189,7 @@ func (r *runner) handleExit(ctx context.Context, exit workload.Exit) time.Time {
 			r.flushData()
 		}
 	} else {
-		r.checks.beginInstance(ctx)
+		r.checks.resetForNewInstance(ctx)
 	}
 	return r.step(ctx, workload.Exited{Exit: exit})
 }
@@ -248,11 +248,11 @@ func (r *runner) restoreState(ctx context.Context) {
 		r.m.log.Warn("load supervision state: the back-off may be reset", "copy", r.id.String(), "error", err)
 	}
 	r.store.last = mem
-	if r.handle != nil { // step would report the adopted copy without its process
+	if r.handle != nil { // bypass r.step, which would report the adopted copy as having no process
 		r.sup.Step(time.Now(), workload.Recalled{Memory: mem})
 		return
 	}
-	if mem.Up || r.missedExit != nil { // it ended while no agent ran
+	if mem.Up || r.missedExit != nil { // the copy exited while no agent was running
 		r.flushData()
 	}
 	r.step(ctx, workload.Recalled{Memory: mem})

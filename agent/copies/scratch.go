@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	scratchPoll = 500 * time.Millisecond // between two tries of a check
+	scratchPoll = 500 * time.Millisecond // delay between two attempts at a scratch copy's health check
 	// scratchSlowdown is the factor by which a scratch copy, at its low priority, may take longer than a normal copy to pass
 	// its checks.
 	scratchSlowdown = 3
@@ -37,11 +37,12 @@ const (
 // Scratch is a request to test a backup: an isolated, temporary copy of the app (the scratch copy) runs on the restored data
 // in its directory.
 type Scratch struct {
-	Assignment topology.Assignment // of the real copy
-	Command    []string            // runs last; may be nil
+	Assignment topology.Assignment // assignment of the real copy whose backup is tested
+	Command    []string            // verification command, run after the checks pass; may be nil
 	NoRoot     bool                // the mesh has image_root=off
 
-	// HostImage and HostBinds turn a program of the host into a container; see container.WriteHostImage.
+	// HostImage and HostBinds are the image and the mounts that let an app without an image run in a container; see
+	// container.WriteHostImage.
 	HostImage string
 	HostBinds []workload.Bind
 
@@ -51,7 +52,7 @@ type Scratch struct {
 // scratchCopyConfig holds what the start of a scratch copy needs: the request, and the package of an app without an image.
 type scratchCopyConfig struct {
 	Scratch
-	packageDir string // of a program of the host
+	packageDir string // package directory of an app that has no container image
 }
 
 // RunScratch starts a scratch copy as a container with only a loopback network. It lets the copy load its dump, and runs its
@@ -127,7 +128,7 @@ func (m *Manager) releaseScratchCopy(id workload.CopyID) {
 func isolatedAssignment(a topology.Assignment, id workload.CopyID) topology.Assignment {
 	app := &a.Spec
 	app.Singleton, app.Restart.Never, app.Run.Network = false, false, intent.NetworkNone
-	app.Run.Sysctls = nil // some name network interfaces that the copy lacks
+	app.Run.Sysctls = nil // some sysctls name network interfaces that the scratch copy lacks
 	app.Mounts = maps.Clone(app.Mounts)
 	for path, mount := range app.Mounts {
 		mount.ReadOnly = true
@@ -156,8 +157,9 @@ func (r *runner) confineScratchCopy() {
 		return
 	}
 
-	// A container gets no USER, and programs such as mariadb-install-db depend on it. The home of a private user
-	// is the copy's directory, which a container cannot write, so the container's own /tmp takes its place.
+	// Add the login variables: a container gets no USER, and programs such as mariadb-install-db depend on it. A copy's
+	// private user normally has the copy's directory as its home. A container cannot write there, so use its own /tmp
+	// instead.
 	*spec = program.LoginOf(spec.User, r.id, "/tmp").AddTo(*spec)
 
 	r.scratch.packageDir = spec.Package
@@ -208,7 +210,7 @@ func (r *runner) runScratchCopy(ctx context.Context) (ended *workload.Exit, err 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
-	defer r.clearOneOff(ctx)
+	defer r.cleanUpOneOff(ctx)
 	if err := r.startOneOff(ctx, func(string) {}); err != nil {
 		return nil, fmt.Errorf("start the scratch copy: %w", err)
 	}

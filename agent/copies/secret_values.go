@@ -17,14 +17,14 @@ import (
 // command and variables, because drivers record those.
 func (f *placeholderFiller) secretValueMarker(name string) (string, error) {
 	version := f.o.app.Secrets[name].Version
-	if value, _ := f.secretValue(name); !fitsEnv(value) { // fillSecrets reports a missing secret
+	if value, _ := f.secretValue(name); !isValidEnvValue(value) { // fillSecrets reports a missing secret
 		return "", fmt.Errorf("v%d is not plain text of at most %d bytes; use its file, %s", version, intent.MaxWord, intent.SecretPath(name))
 	}
 	return workload.SecretMark(name), nil
 }
 
-// moveSecretVariables moves the environment variables that contain a secret's marker from the spec's Env to its Secrets.
-func moveSecretVariables(spec *workload.Spec) {
+// moveSecretEnvToSecrets moves the environment variables that contain a secret's marker from the spec's Env to its Secrets.
+func moveSecretEnvToSecrets(spec *workload.Spec) {
 	for _, name := range slices.Sorted(maps.Keys(spec.Env)) {
 		if text := spec.Env[name]; workload.HasSecretMark(text) {
 			spec.Secrets = append(spec.Secrets, workload.Secret{Env: name, Value: []byte(spec.Reveal(text))})

@@ -46,7 +46,7 @@ func (f *placeholderFiller) secretsDir() (string, error) {
 	return d.SecretFiles().Dir(f.o.id)
 }
 
-// secretValue is Secrets.Get for a key of the app's secrets.
+// secretValue returns the value of the secret that the app declares under name, or nil while the host does not have it.
 func (f *placeholderFiller) secretValue(name string) ([]byte, error) {
 	use := f.o.app.Secrets[name]
 	return f.cfg.Secrets.Get(topology.StoredSecret(name, use), use.Version)
@@ -64,7 +64,7 @@ func (f *placeholderFiller) fillSecrets() {
 	if _, declared := o.spec.Env[intent.SecretsDirEnv]; !declared {
 		o.spec.Env[intent.SecretsDirEnv] = dir
 	}
-	defer moveSecretVariables(&o.spec)
+	defer moveSecretEnvToSecrets(&o.spec)
 
 	for _, name := range slices.Sorted(maps.Keys(o.app.Secrets)) {
 		use := o.app.Secrets[name]
@@ -74,7 +74,7 @@ func (f *placeholderFiller) fillSecrets() {
 			o.unfilled, o.secretLost = err.Error(), true
 		case value == nil:
 			o.unfilled = cmp.Or(o.unfilled, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
-		case use.Env != "" && !fitsEnv(value):
+		case use.Env != "" && !isValidEnvValue(value):
 			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file", name, use.Version, use.Env, intent.MaxWord))
 		default:
 			o.spec.Secrets = append(o.spec.Secrets, workload.Secret{Name: name, Env: use.Env, Value: value})
@@ -82,8 +82,8 @@ func (f *placeholderFiller) fillSecrets() {
 	}
 }
 
-// fitsEnv reports whether both drivers can pass a value in a variable.
-func fitsEnv(value []byte) bool {
+// isValidEnvValue reports whether both the process driver and the systemd driver can pass a value in an environment variable.
+func isValidEnvValue(value []byte) bool {
 	control := func(r rune) bool { return r <= unicode.MaxASCII && unicode.IsControl(r) && r != '\t' && r != '\n' }
 	return len(value) <= intent.MaxWord && utf8.Valid(value) && !strings.ContainsFunc(string(value), control)
 }
@@ -92,9 +92,9 @@ func fitsEnv(value []byte) bool {
 type secretFiles struct {
 	cfg      *Config
 	id       workload.CopyID
-	exist    bool              // the copy may have files
+	exist    bool              // secret files of the copy may exist
 	reserved bool              // the app's files need the secrets directory and its user, even without secrets
-	written  []workload.Secret // by this agent process
+	written  []workload.Secret // the secrets that this agent process last wrote to the files
 }
 
 // write brings the files in line with spec. A fast restart skips files that are known to be right.
@@ -152,9 +152,9 @@ func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) m
 	return kept
 }
 
-// reloadCopy updates the secrets and the files of a running copy from its order, and sends SIGHUP if a asks for that.
+// reloadCopy updates the secrets and the files of a running copy from its order, and sends SIGHUP if a.Signal is set.
 func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Input {
-	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
+	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes r.view
 	err := r.order.fault
 	if err == nil {
 		err = r.writeFiles(ctx, true)
@@ -171,7 +171,7 @@ func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Inpu
 	}
 
 	r.net.version = r.order.target.Version
-	r.checks.beginInstance(ctx)
+	r.checks.resetForNewInstance(ctx)
 	r.checks.makeProbes(r.order)
 	r.m.mu.Lock()
 	r.view.unchecked = served // the copy keeps its connections until a check fails

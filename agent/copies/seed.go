@@ -17,10 +17,10 @@ import (
 // volumeSeed is the initial content, owner and mode of a volume that declares any of them.
 type volumeSeed struct {
 	volume      string
-	digest      string // of the source; it may be empty
+	digest      string // digest of the package with the initial content; empty if there is none
 	owner, mode string
 	ownerCopy   workload.CopyID // the copy whose directory has the volume
-	dir         string          // in that directory
+	dir         string          // path of the volume inside the directory of ownerCopy
 }
 
 // volumeSeedsOf returns a volumeSeed for each volume of an assignment that declares a source, an owner or a mode, including
@@ -85,7 +85,7 @@ func (r *runner) seedVolume(ctx context.Context, s volumeSeed) (kept []string, e
 	}
 
 	if r.order.spec.Container == nil {
-		v.ForAll = shared // each app has a user of its own
+		v.ForAll = shared // all users may write to a shared volume, since each app has its own user
 	} else if _, user, err := r.reserveSecretFilesDir(ctx); err != nil {
 		return nil, err
 	} else {

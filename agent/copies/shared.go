@@ -30,8 +30,8 @@ func (noVolumes) Share(context.Context, workload.CopyID, string, string, bool) e
 	return errors.New("this host keeps no data")
 }
 
-// isBind reports whether a volume is passed to the driver as a bind mount.
-func isBind(v intent.Volume) bool {
+// needsBindMount reports whether a volume is passed to the driver as a bind mount.
+func needsBindMount(v intent.Volume) bool {
 	return v.Path != "" && (v.Shared || v.From != "" || v.ReadOnly || v.File != "")
 }
 
@@ -53,7 +53,7 @@ func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []wor
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.app.Volumes)) {
 		v := o.app.Volumes[name]
-		if !isBind(v) {
+		if !needsBindMount(v) {
 			continue
 		}
 		owner, dir := r.id.Owner(), o.app.VolumeDir(name)
@@ -77,8 +77,8 @@ func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []wor
 	return binds, nil
 }
 
-// volumeLenders returns the other copies whose volumes this copy borrows for writing.
-func (o copyOrder) volumeLenders() (ids []workload.CopyID) {
+// ownersOfWritableVolumes returns the other copies whose volumes this copy borrows for writing.
+func (o copyOrder) ownersOfWritableVolumes() (ids []workload.CopyID) {
 	for _, b := range o.borrowed {
 		if id := workload.CopyID(b.Lender); id != o.id && !o.app.Volumes[b.Volume].ReadOnly && !slices.Contains(ids, id) {
 			ids = append(ids, id)
@@ -87,14 +87,14 @@ func (o copyOrder) volumeLenders() (ids []workload.CopyID) {
 	return ids
 }
 
-// copiesWritingToDirOf returns the copies that can write to the directory of a copy, sorted: itself, and those
-// that borrow one of its volumes, or still run with one.
+// copiesWritingToDirOf returns the copies that can write to the directory of a copy, sorted. These are the copy itself, the
+// copies that are assigned one of its volumes for writing, and those that still run with such a volume mounted.
 func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 	ids, dir := []workload.CopyID{id}, m.cfg.Volumes.CopyDir(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, o := range m.orders {
-		if slices.Contains(o.volumeLenders(), id) {
+		if slices.Contains(o.ownersOfWritableVolumes(), id) {
 			ids = append(ids, other)
 		}
 	}

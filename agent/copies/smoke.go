@@ -13,7 +13,7 @@ const smokeTries = 3
 
 // smokeRun is the state of the latest requested run of a copy's smoke checks.
 type smokeRun struct {
-	id  uint64 // of the request; 0: none
+	id  uint64 // id of the request for this run; 0 if there was none
 	end topology.SmokeState
 	why string
 }

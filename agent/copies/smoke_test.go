@@ -45,7 +45,7 @@ func TestSmokeChecksRunOnceForEachAsking(t *testing.T) {
 
 // The report of a failing copy includes its last output.
 func TestTheLastOutputOfACopyThatFails(t *testing.T) {
-	v := runnerView{version: "v", lastOutput: "no such database"}
+	v := publishedRunnerState{version: "v", lastOutput: "no such database"}
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "" {
 		t.Errorf("a copy that works: %+v", rep)
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// A runner publishes its view only after its actions, so that nothing delays a restart. If it has worked for this long
-// without publishing, reports stop trusting the view: after an exit, and in any other case.
+// How long a runner may work without publishing its state before reports treat that state as stale. exitShownAfter applies
+// after the copy has exited, and stalledAfter otherwise. A runner publishes only after its actions, so that nothing delays a
+// restart.
 const (
 	exitShownAfter = time.Second
 	stalledAfter   = 10 * time.Second
@@ -24,8 +25,8 @@ const (
 // safe for concurrent use.
 type reportStaleness struct {
 	mu     sync.Mutex
-	since  time.Time // zero: the view is current
-	exited bool      // the view has a process that has ended
+	since  time.Time // start of the runner's unpublished work; zero if its published state is current
+	exited bool      // the published state still shows a process that has exited
 }
 
 // beginWork records that the runner starts to work, so its published view may become stale.
@@ -43,7 +44,7 @@ func (a *reportStaleness) noteExit() {
 	a.since, a.exited = time.Now(), true
 }
 
-// notePublished makes the view current. The runner may go on working.
+// notePublished records that the runner has just published its state. The runner may go on working.
 func (a *reportStaleness) notePublished() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -59,9 +60,9 @@ func (a *reportStaleness) endWork() {
 	}
 }
 
-// correctReport removes from a report the claims that a stale view cannot support. A copy of unknown state is not ready, but
-// keeps the traffic that no other copy can take.
-func (a *reportStaleness) correctReport(rep *CopyReport, now time.Time) {
+// markNotReadyIfStale marks a copy's report as not ready if the runner's published state is stale. A copy whose state is unknown
+// still gets traffic if no other copy can take it.
+func (a *reportStaleness) markNotReadyIfStale(rep *CopyReport, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch age := now.Sub(a.since); {

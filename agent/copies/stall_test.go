@@ -24,7 +24,7 @@ func TestViewOfAStuckRunnerProvesNothing(t *testing.T) {
 			event(&age)
 		}
 		rep := CopyReport{CopyObs: topology.CopyObs{State: topology.CopyRunning, Ready: true, Pid: 7}}
-		age.correctReport(&rep, time.Now().Add(c.after))
+		age.markNotReadyIfStale(&rep, time.Now().Add(c.after))
 		if rep.Why != c.why || rep.Ready != (c.why == "") || (rep.Pid == 0) != (c.why == exitedWhy) {
 			t.Errorf("%s: %+v", name, rep)
 		}

@@ -52,7 +52,7 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	}
 
 	spec := r.net.applyTo(r.order.spec)
-	spec.Binds, r.checks.binds, r.lenders = binds, binds, r.order.volumeLenders()
+	spec.Binds, r.checks.binds, r.lenders = binds, binds, r.order.ownersOfWritableVolumes()
 	if a.Clean && spec.Container != nil {
 		spec.Container = new(*spec.Container)
 		spec.Container.Clean = true
@@ -87,13 +87,13 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 
 	r.lease.trackInstance(h)
 	if leased, kept := h.(workload.Leased); kept {
-		r.lease.passMissedRenewal(ctx, leased)
+		r.lease.forwardMissedLeaseRenewal(ctx, leased)
 	} else if r.order.singleton {
 		return r.stopUnfencedSingleton(ctx, h)
 	}
 	r.handle, r.exits, r.heldPorts = h, h.Exited(), r.order.ports
-	r.keeper = keeperFreeze{known: true}
-	r.checks.beginInstance(ctx)
+	r.keeper = keeperProcessFreezeState{known: true}
+	r.checks.resetForNewInstance(ctx)
 	r.checks.makeProbes(r.order)
 	return workload.Started{Instance: h.Instance()}
 }
@@ -129,5 +129,5 @@ func (r *runner) checkPreconditions() *workload.StartFailed {
 	if !o.app.Run.HostNetwork() || r.id.IsOneOff() {
 		return nil
 	}
-	return r.probePorts(o)
+	return r.checkPortsFree(o)
 }

@@ -13,15 +13,15 @@ import (
 const (
 	// exitGrace is how long a runner waits for the exit status of a stopped copy.
 	exitGrace = time.Second
-	// maxWithdrawnWait is how long a new order may wait for its package with the old copy still sure to be out of load
-	// balancing. A second later the leader lets the old copy serve again.
+	// maxWithdrawnWait is how long a new order may be pending while the old copy is still certain to be out of load
+	// balancing. The leader takes a copy out before it updates it, and puts it back one second after this limit.
 	maxWithdrawnWait = 2 * time.Second
 )
 
 // stop stops the copy through the driver and waits for it, when the supervisor asks for
 // that. It blocks only this copy's runner. Manager.Fence kills singletons directly.
 func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
-	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
+	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes r.view
 	r.outbox.flush()
 	r.publish()
 	r.checks.endInstance()
@@ -42,7 +42,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	}
 
 	r.stopDuration = time.Since(begun)
-	exit := lastExit(r.exits)
+	exit := awaitFinalExitStatus(r.exits)
 	r.handle, r.exits, r.heldPorts, r.exitRecordKept = nil, nil, nil, true
 	r.lease.trackInstance(nil)
 	r.flushData()
@@ -91,8 +91,8 @@ func (r *runner) flushData() {
 	}
 }
 
-// lastExit reads how a stopped copy ended.
-func lastExit(exits <-chan workload.Exit) (last workload.Exit) {
+// awaitFinalExitStatus reads how a stopped copy ended.
+func awaitFinalExitStatus(exits <-chan workload.Exit) (last workload.Exit) {
 	late := time.NewTimer(exitGrace)
 	defer late.Stop()
 	for {
