@@ -30,7 +30,7 @@ const DirName = ".data"
 
 // Config configures a Keeper.
 type Config struct {
-	Host string // this host
+	Host string // name of this host
 	// Dir is the Keeper's own directory, on the same file system as the copies' directories. It is created when it is
 	// needed.
 	Dir     string
@@ -38,8 +38,8 @@ type Config struct {
 	Removed *removed.Store
 	// Purge is the driver's Purge, which removes the files of a copy.
 	Purge func(context.Context, workload.CopyID) error
-	// Earlier calls clear if a copy's directory was made for an earlier app of the same name, which was declared before the
-	// Raft index created.
+	// Earlier calls the function clear if a copy's directory belongs to an earlier app of the same name. created is the Raft
+	// index at which the current app was declared.
 	Earlier func(id workload.CopyID, created uint64, clear func() error) error
 	// Source returns the HTTP client and URL with which a transfer's data is fetched from another host.
 	Source func(host string, id uint64) (client *http.Client, url string, err error)
@@ -65,10 +65,10 @@ type Keeper struct {
 
 	cfg  Config
 	log  *slog.Logger
-	wake chan struct{} // cap 1: the assignments or a marker have changed
+	wake chan struct{} // signalled when the assignments or a data marker change; capacity 1
 
-	unsavedNotes map[string]transferRecord // records still to be written, by path; see recordCopiesThatMayLeave. Only Run uses it
-	measured     map[keptDataDir]sizeTally // the sizes of kept data; only Run uses it
+	unsavedNotes map[string]transferRecord        // records that recordCopiesThatMayLeave has yet to write, by path; used only by Run
+	measured     map[keptDataDir]diskUsageCounter // the sizes of kept data; only Run uses it
 
 	dirMu   sync.Mutex // held while a copy's directory is inspected or changed; locked before mu
 	markers markerStore

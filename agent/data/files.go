@@ -62,7 +62,7 @@ func resolveVolumePath(app intent.App, p string) (dir, inside string, err error)
 // localAssignment returns the assignment of a copy, and whether its data is moving.
 func (k *Keeper) localAssignment(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
 	s, _ := k.currentAssignments()
-	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id })
+	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id })
 	if i < 0 {
 		return a, false, fmt.Errorf("%s is not placed on host %s (ganglion status %s)", id, k.cfg.Host, id.App)
 	}
@@ -72,7 +72,7 @@ func (k *Keeper) localAssignment(id workload.CopyID) (a topology.Assignment, mov
 // prepareCopyDir does to a copy's directory what the copy's first start would do. Otherwise a user could read data that is
 // not the copy's, or write files that the start removes.
 func (k *Keeper) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
-	id := copyOf(a)
+	id := assignedCopyID(a)
 	if err := k.Claim(ctx, id, a.Created); err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (k *Keeper) prepareCopyDir(ctx context.Context, a topology.Assignment) erro
 	if settled() {
 		return nil
 	}
-	if err := k.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() { // a missing volume must not block the user
+	if err := k.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() { // go on if only a volume is missing, so that the user can still copy files
 		return err
 	}
 	return nil
@@ -148,7 +148,7 @@ func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume stri
 	}
 	arrival, cancel := context.WithTimeout(ctx, assignmentWait)
 	defer cancel()
-	for { // the leader has just placed the copy, so its assignment may be on its way
+	for { // wait for the assignment: the leader may have only just placed the copy
 		if _, _, err := k.localAssignment(id); err == nil || !sleep.For(arrival, 50*time.Millisecond) {
 			return k.writeFiles(ctx, id, volume, r, filecopy.Options{Whole: true})
 		}
@@ -197,17 +197,17 @@ func (k *Keeper) writeFiles(ctx context.Context, id workload.CopyID, p string, r
 	if err != nil {
 		return err
 	}
-	return k.flushUserWrite(a, dir)
+	return k.flushUploadedFiles(a, dir)
 }
 
-// flushUserWrite makes the files that a user has written to a volume durable. a is the assignment of
+// flushUploadedFiles makes the files that a user has written to a volume durable. a is the assignment of
 // the volume's copy from before the write.
-func (k *Keeper) flushUserWrite(a topology.Assignment, dir string) error {
-	id := copyOf(a)
+func (k *Keeper) flushUploadedFiles(a topology.Assignment, dir string) error {
+	id := assignedCopyID(a)
 	if now, moving, err := k.localAssignment(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
 		return fmt.Errorf("the data of %s was moved or replaced meanwhile, and may lack the files; copy them again", id)
 	}
-	return flushPath(filepath.Join(k.cfg.Dirs.CopyDir(id), dir))
+	return flushDirAndParents(filepath.Join(k.cfg.Dirs.CopyDir(id), dir))
 }
 
 // openVolume opens a directory below a copy's directory. It cannot be led outside by symbolic links, which the copy may have
@@ -221,16 +221,16 @@ func (k *Keeper) openVolume(id workload.CopyID, dir string) (*os.Root, error) {
 	return own.OpenRoot(dir + "/.")
 }
 
-// makeVolume creates the directory of a volume with the content that fill writes; fill closes its argument. The directory
-// appears in one rename, so that missing data counts as missing until all of it is back.
+// makeVolume creates the directory of a volume. The callback fill writes the content, and closes its argument. The directory
+// appears in one rename, so that a partly restored volume still counts as missing.
 func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Root) error) error {
 	own, err := k.makeCopyDir(a)
 	if err != nil {
-		return fmt.Errorf("make the directory of %s: %w", copyOf(a), err)
+		return fmt.Errorf("make the directory of %s: %w", assignedCopyID(a), err)
 	}
 	defer own.Close()
 
-	info, err := own.Lstat(stateDir) // for an app with an image, only this entry belongs to the copy's user
+	info, err := own.Lstat(stateDir) // take the owner from STATE_DIR: with an image, only it belongs to the copy's user
 	if err != nil {
 		if info, err = own.Stat("."); err != nil {
 			return err
@@ -252,7 +252,7 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	if err := mkdir(temp); err != nil {
 		return err
 	}
-	if a.Spec.Volumes[path.Base(dir)].Shared { // other apps may have other users
+	if a.Spec.Volumes[path.Base(dir)].Shared { // the apps that share the volume may run as other users
 		if err := own.Chmod(temp, 0o755); err != nil {
 			return err
 		}
@@ -265,15 +265,15 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	if err != nil {
 		return err
 	}
-	if _, err := own.Lstat(dir); err == nil { // a copy may have mounted it
-		return fmt.Errorf("%s has got a directory for the volume meanwhile; copy the files again", copyOf(a))
+	if _, err := own.Lstat(dir); err == nil { // never replace an existing directory: a copy may have mounted it
+		return fmt.Errorf("%s has got a directory for the volume meanwhile; copy the files again", assignedCopyID(a))
 	}
 	return own.Rename(temp, dir)
 }
 
 // makeCopyDir opens the directory of a copy. If there is none, it creates one with the owner that a transfer would give it.
 func (k *Keeper) makeCopyDir(a topology.Assignment) (*os.Root, error) {
-	spec := workload.Spec{ID: copyOf(a), User: a.Spec.Run.User}
+	spec := workload.Spec{ID: assignedCopyID(a), User: a.Spec.Run.User}
 	dir := k.cfg.Dirs.CopyDir(spec.ID)
 	if exists(dir) {
 		return os.OpenRoot(dir)

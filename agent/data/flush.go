@@ -28,7 +28,7 @@ func (k *Keeper) Flush(id workload.CopyID) error {
 		return err
 	}
 	defer root.Close()
-	if flushEachFile(root) == nil && flushPath(root.Name()) == nil {
+	if flushEachFile(root) == nil && flushDirAndParents(root.Name()) == nil {
 		return nil
 	}
 	return flushFileSystem(root.Name())
@@ -51,7 +51,7 @@ func flushEachFile(root *os.Root) error {
 		if err != nil {
 			return err
 		}
-		entries, _ := f.ReadDir(fewFiles) // a file has none
+		entries, _ := f.ReadDir(fewFiles) // a regular file has no entries, so ignore the error
 		if err := errors.Join(f.Sync(), f.Close()); err != nil {
 			return err
 		}
@@ -67,9 +67,9 @@ func flushEachFile(root *os.Root) error {
 	return nil
 }
 
-// flushPath flushes a directory of a copy, and the parent directories that a driver may have created.
-func flushPath(dir string) error {
-	const levels = 6 // data_dir/apps/APP/N/volumes/NAME
+// flushDirAndParents flushes a directory of a copy, and the parent directories that a driver may have created.
+func flushDirAndParents(dir string) error {
+	const levels = 6 // number of directories in data_dir/apps/APP/N/volumes/NAME
 	dir, err := filepath.EvalSymlinks(dir)
 	for i := 0; i < levels && err == nil; i++ {
 		err, dir = durable.SyncDir(dir), filepath.Dir(dir)

@@ -27,7 +27,7 @@ type Inventory struct {
 	// Kept lists the entries of removed/, and the directories of copies that are not placed on this host. Only the leader
 	// knows which of those directories still hold their copy's current data.
 	Kept []topology.KeptData
-	Free int64 // bytes, rounded down so that it seldom changes
+	Free int64 // free disk space in bytes, rounded down so that it seldom changes
 }
 
 // Inventory returns the most recently collected list of the data on this host.
@@ -88,7 +88,7 @@ func (k *Keeper) removedCopyDirs() (list []keptDataDir) {
 // each directory only once. After maxMeasuredFiles files it leaves the remaining directories to its next call.
 func (k *Keeper) measureKeptData(dirs []keptDataDir) (list []topology.KeptData) {
 	before, budget := k.measured, maxMeasuredFiles
-	k.measured = map[keptDataDir]sizeTally{}
+	k.measured = map[keptDataDir]diskUsageCounter{}
 	for _, d := range dirs {
 		t, known := before[d]
 		if !known && budget <= 0 {
@@ -122,8 +122,8 @@ func (k *Keeper) lineageOf(e removed.Entry) topology.Lineage {
 	return topology.ParseLineage(k.cfg.Removed.Label(e).Lineage)
 }
 
-// removedEntry returns the entry of removed/ that has this kept-data ID.
-func (k *Keeper) removedEntry(id string) (removed.Entry, bool) {
+// removedEntryByKeptID returns the entry of removed/ that has this kept-data ID.
+func (k *Keeper) removedEntryByKeptID(id string) (removed.Entry, bool) {
 	list := k.cfg.Removed.List()
 	if i := slices.IndexFunc(list, func(e removed.Entry) bool { return k.keptDataIDOfEntry(e) == id }); i >= 0 {
 		return list[i], true
@@ -141,26 +141,28 @@ func (k *Keeper) findKeptData(ctx context.Context, kept string) (removed.Entry, 
 	s, _ := k.currentAssignments()
 	for _, id := range k.markers.copyIDs() {
 		m := k.markers.readFromDisk(id)
-		inUse := slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id && (a.Data.ID == m.ID || a.Data.ID == 0) })
+		inUse := slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool {
+			return assignedCopyID(a) == id && (a.Data.ID == m.ID || a.Data.ID == 0)
+		})
 		if k.keptDataIDOfCopy(id, m) == kept && !inUse {
 			if err := k.moveCopyDirToRemoved(ctx, id); err != nil {
 				return removed.Entry{}, err
 			}
 		}
 	}
-	if e, ok := k.removedEntry(kept); ok {
+	if e, ok := k.removedEntryByKeptID(kept); ok {
 		return e, nil
 	}
 	return removed.Entry{}, errNotKept
 }
 
-// Needs reports whether an entry of removed/ must not be deleted: a copy is about to start on it, or has yet to load the
-// dump that replaces it.
+// Needs reports whether data in removed/ must not be deleted yet. That is so if a copy is about to start on that data, or if
+// the dump that replaces the data has not been loaded yet.
 func (k *Keeper) Needs(e removed.Entry) bool {
 	s, _ := k.currentAssignments()
 	id := k.keptDataIDOfEntry(e)
 	if of, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil && dump.Pending(k.cfg.Dirs.CopyDir(of)) {
-		return true // the load may fail, even because it fills the disk
+		return true // keep the old data: loading the dump may fail, for example by filling the disk
 	}
 	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.Source.Kept == id }) || k.hasTransferRecord(func(n transferRecord) bool { return n.Kept == id })
 }

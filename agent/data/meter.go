@@ -37,7 +37,7 @@ type Meter struct {
 	// Changed returns, by app, a writable file that a copy has changed. Set it before Run; it may be nil.
 	Changed func() map[string]string
 
-	dirs        []string // contain the copies' directories, as <app>/<n>
+	dirs        []string // parent directories of the copies' directories, which are named <app>/<n>
 	apps        map[string]*measuredApp
 	hasVolumes  func(app string) bool     // whether an app has volumes; nil: none has
 	scratchDirs func(app string) []string // the directories with an app's scratch files; nil: none
@@ -59,7 +59,7 @@ type Usage struct {
 
 type measuredApp struct {
 	api.Stored
-	files    int // as far as they were counted
+	files    int // number of files that the last measurement counted, which may not be all
 	byCopy   map[int]Usage
 	nextDue  time.Time
 	interval time.Duration
@@ -93,7 +93,7 @@ func (m *Meter) Run(ctx context.Context) error {
 func (m *Meter) appDirs() map[string][]string {
 	there := map[string][]string{}
 	for _, dir := range m.dirs {
-		list, _ := os.ReadDir(dir) // there may be none
+		list, _ := os.ReadDir(dir) // the directory may not exist
 		for _, e := range list {
 			if !strings.HasPrefix(e.Name(), ".") {
 				there[e.Name()] = append(there[e.Name()], filepath.Join(dir, e.Name()))
@@ -158,7 +158,7 @@ func (m *Meter) update(clock func() time.Time) {
 
 // measureScratchFiles measures the scratch files in dirs, and returns their number.
 func (a *measuredApp) measureScratchFiles(dirs []string) int {
-	t := sizeTally{entriesLeft: maxMeasuredFiles, bytesByDir: map[string]int64{}}
+	t := diskUsageCounter{entriesLeft: maxMeasuredFiles, bytesByDir: map[string]int64{}}
 	for _, dir := range dirs {
 		t.addCopy(dir)
 	}
@@ -169,7 +169,7 @@ func (a *measuredApp) measureScratchFiles(dirs []string) int {
 }
 
 // largestDir returns the deepest directory that holds nearly as many bytes as the largest one.
-func (t *sizeTally) largestDir() string {
+func (t *diskUsageCounter) largestDir() string {
 	most, best := t.Bytes/10, ""
 	for _, size := range t.bytesByDir {
 		most = max(most, size)
@@ -182,26 +182,26 @@ func (t *sizeTally) largestDir() string {
 	return "/" + best
 }
 
-// sizeTally adds up the sizes of files. It visits at most entriesLeft more entries, directories included.
-type sizeTally struct {
+// diskUsageCounter adds up the sizes of files. It visits at most entriesLeft more entries, directories included.
+type diskUsageCounter struct {
 	Usage
 	files       int
 	entriesLeft int
-	byCopy      map[int]Usage    // by number of the copy
-	bytesByDir  map[string]int64 // bytes below each directory; nil: not wanted
+	byCopy      map[int]Usage    // disk usage of each copy, by copy number
+	bytesByDir  map[string]int64 // bytes below each directory; nil to skip this breakdown
 }
 
 // measureCopies adds up the files in the directories of an app's copies. It stops after limit entries, directories included.
 // A copy's directory may be a symbolic link that systemd made; below it no link is followed.
-func measureCopies(apps []string, limit int) sizeTally {
-	t := sizeTally{entriesLeft: limit, byCopy: map[int]Usage{}}
+func measureCopies(apps []string, limit int) diskUsageCounter {
+	t := diskUsageCounter{entriesLeft: limit, byCopy: map[int]Usage{}}
 	for _, app := range apps {
 		copies, _ := os.ReadDir(app)
 		for _, c := range copies {
 			if t.entriesLeft <= 0 {
 				return t
 			}
-			one := sizeTally{entriesLeft: t.entriesLeft}
+			one := diskUsageCounter{entriesLeft: t.entriesLeft}
 			one.addCopy(filepath.Join(app, c.Name()))
 			t.Bytes, t.files, t.entriesLeft = t.Bytes+one.Bytes, t.files+one.files, one.entriesLeft
 			if n, err := strconv.Atoi(c.Name()); err == nil && one.files > 0 {
@@ -213,7 +213,7 @@ func measureCopies(apps []string, limit int) sizeTally {
 }
 
 // addCopy adds the files of one copy.
-func (t *sizeTally) addCopy(dir string) {
+func (t *diskUsageCounter) addCopy(dir string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return
@@ -229,10 +229,10 @@ func (t *sizeTally) addCopy(dir string) {
 }
 
 // addDir adds the files of one directory and returns the directories in it.
-func (t *sizeTally) addDir(root *os.Root, name string) (dirs []string) {
+func (t *diskUsageCounter) addDir(root *os.Root, name string) (dirs []string) {
 	dir, err := root.Open(name)
 	if err != nil {
-		return nil // gone, or closed to an unprivileged agent
+		return nil // the directory is gone, or an unprivileged agent may not read it
 	}
 	defer dir.Close()
 	for err == nil && t.entriesLeft > 0 {

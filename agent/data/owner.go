@@ -26,9 +26,9 @@ import (
 
 // Only this file replaces, sets aside and deletes the data of copies and mirrors.
 
-// Overwrites implements mirrors.Owner. It reports whether arriving data may overwrite a mirror, which must be its ancestor
-// or the same state. If one side has no lineage, as in earlier releases, the mirror counts as an ancestor unless the copy
-// has lost writes since.
+// Overwrites implements mirrors.Owner. It reports whether arriving data may overwrite a mirror. That is allowed if the
+// arriving data equals the mirror's or descends from it. If one side has no lineage, as in earlier releases, it is allowed
+// unless the copy has lost writes since the mirror was taken.
 func (k *Keeper) Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
 	mirror := topology.ParseLineage(held.Label)
 	if mirror == "" || arriving == "" {
@@ -47,8 +47,8 @@ func (k *Keeper) SetMirrorAside(id workload.CopyID, tree string, st transfer.Mir
 	return k.moveTreeToRemoved(tree, id.App, strconv.Itoa(id.N)+mirrorPart, topology.ParseLineage(st.Label))
 }
 
-// moveTransferToRemoved moves the files of a complete transfer to removed/. The transfer was never put in place, but may have
-// been its copy's current data.
+// moveTransferToRemoved moves the files of a complete transfer that was never installed to removed/. They are kept because
+// they may have been the copy's current data.
 func (k *Keeper) moveTransferToRemoved(n transferRecord) error {
 	if err := k.moveTreeToRemoved(filepath.Join(k.incomingTransferDir(n.ID), transfer.Data), n.App, strconv.Itoa(n.N), n.Lineage); err != nil {
 		return err
@@ -91,12 +91,13 @@ func (k *Keeper) removeCopyData(id workload.CopyID, remove func() error) error {
 
 var errTransferFilesGone = errors.New("the files of the transfer are gone")
 
-// installTransferredData replaces the directory of a stopped copy by the data of a complete transfer. The marker is saved
-// before the last rename, so after a crash it shows whether a transfer without files has been put in place.
+// installTransferredData replaces the directory of a stopped copy by the data of a complete transfer. It saves the data
+// marker before the final rename. If the transfer's files are gone after a crash, the marker thus shows whether they were
+// installed or lost.
 func (k *Keeper) installTransferredData(ctx context.Context, id workload.CopyID, want topology.Data) (dataMarker, error) {
 	n, _ := k.completedTransfer(id, want.ID)
 	tree := filepath.Join(k.incomingTransferDir(want.ID), transfer.Data)
-	if err := k.moveLocalSource(ctx, n, tree); err != nil {
+	if err := k.moveMirrorOrKeptDataTo(ctx, n, tree); err != nil {
 		return dataMarker{}, err
 	}
 	if !exists(tree) {
@@ -117,22 +118,23 @@ func (k *Keeper) installTransferredData(ctx context.Context, id workload.CopyID,
 	return m, k.cfg.Dirs.ReplaceDir(ctx, id, tree)
 }
 
-// moveLocalSource renames the mirror or the kept data that a transfer's note names to tree, if it is still there.
-func (k *Keeper) moveLocalSource(ctx context.Context, n transferRecord, tree string) error {
+// moveMirrorOrKeptDataTo moves a transfer's data to the path tree, if its source is a mirror or kept data on this host and has not
+// been moved yet.
+func (k *Keeper) moveMirrorOrKeptDataTo(ctx context.Context, n transferRecord, tree string) error {
 	if n.Mirror != 0 {
 		return k.Mirrors.Take(ctx, n.copyID(), n.Mirror, tree)
 	}
 	if n.Kept == "" || exists(tree) {
 		return nil
 	}
-	e, ok := k.removedEntry(n.Kept)
+	e, ok := k.removedEntryByKeptID(n.Kept)
 	if !ok {
 		return nil
 	}
 	if err := program.MoveDir(e.Path, tree); err != nil {
 		return err
 	}
-	return k.cfg.Removed.Delete(e) // only its label is left
+	return k.cfg.Removed.Delete(e) // the files have moved, so this deletes only the entry's label
 }
 
 // Claim prepares a copy's directory for the app that was declared at the Raft index created. It sets aside the files that a
@@ -151,8 +153,8 @@ func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, cre
 		return nil
 	}
 
-	// Data from before a recovery of the Raft log is kept: the log may lack an app, which then finds its data when it is
-	// declared again.
+	// Purge the data of an earlier app of this name, unless the Raft log has been recovered since. A recovered log may lack
+	// an app, which should find its data when it is declared again.
 	if m := k.markers.readFromDisk(id); m.ID != 0 && m.ID < created && topology.Recoveries(m.ID) == topology.Recoveries(created) {
 		if err := purge(); err != nil {
 			return err
@@ -161,7 +163,8 @@ func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, cre
 	return k.cfg.Earlier(id, created, purge)
 }
 
-// Purge calls purge to remove the files of a copy, unless the copy got its data at or after the Raft index before.
+// Purge removes the files of a copy by calling the given function. The parameter before is a Raft index: data that the copy
+// got at or after that index is kept.
 func (k *Keeper) Purge(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// minPassInterval is the shortest wait between two passes of a synced transfer while the copy still runs. The passes
-	// never take more than half of the time.
+	// minPassInterval is the shortest wait between two copy passes of a transfer that has caught up with its running copy.
+	// The wait is also at least as long as the last pass took.
 	minPassInterval = 2 * time.Second
 	// The back-off after a failed pass grows from firstRetry to maxRetry.
 	firstRetry = 500 * time.Millisecond
@@ -42,7 +42,7 @@ const (
 type transferRecord struct {
 	App string `json:"app"`
 	N   int    `json:"n"`
-	Era uint64 `json:"era"` // earlier releases compare it
+	Era uint64 `json:"era"` // the mesh's era; written only because earlier releases compare it
 	ID  uint64 `json:"id"`
 	To  string `json:"to"`
 	// Mirror is the ID of the mirror on this host that has the data of a complete transfer.
@@ -67,19 +67,19 @@ type inboundTransfer struct {
 	ended chan struct{} // closed when run has returned
 
 	// Only run uses these fields.
-	mirrorUnusable bool   // a mirror on this host cannot be used
-	comparedMirror uint64 // the mirror whose files a round was told to compare
+	mirrorUnusable bool   // the copy's mirror on this host cannot be used for this transfer
+	comparedMirror uint64 // ID of the local mirror for which a comparison of its files was requested
 	passes         int
 	lastReceived   int64 // bytes that the last pass received, -1 if there was none
 	retry          time.Duration
-	failingSince   time.Time // since when passes fail; zero: the last one did not
+	failingSince   time.Time // when passes began to fail; zero if the last pass succeeded
 
 	mu           sync.Mutex
 	order        topology.TransferOrder
 	orderChanged chan struct{} // closed when order changes
 	stopped      bool
 	obs          topology.TransferObs
-	receiver     *transfer.Receiver // while it is open
+	receiver     *transfer.Receiver // the receiver of the running pass; nil between passes
 }
 
 func newInboundTransfer(k *Keeper, n transferRecord, o topology.TransferOrder) *inboundTransfer {
@@ -165,7 +165,7 @@ func (p *inboundTransfer) step(ctx context.Context, order topology.TransferOrder
 	res, err := p.runPass(ctx, order, updated)
 	took := time.Since(begun)
 	neverHadData := errors.Is(err, transfer.ErrNoSource) && !order.Recovers()
-	order.Final = order.Final || order.Recovers() // nothing writes to a mirror or a backup
+	order.Final = order.Final || order.Recovers() // one pass is enough for a recovery: nothing writes to a mirror or a backup
 	if neverHadData && order.Final {
 		err = p.completeWithoutData()
 	}
@@ -289,9 +289,9 @@ func (p *inboundTransfer) receiveFromHost(ctx context.Context, o topology.Transf
 	if err != nil {
 		return transfer.Result{}, err
 	}
-	p.trackReceiver(r)
+	p.reportProgressFrom(r)
 	defer func() {
-		p.trackReceiver(nil)
+		p.reportProgressFrom(nil)
 		r.Close()
 	}()
 
@@ -316,8 +316,8 @@ func (l *lineageHeaderRecorder) RoundTrip(req *http.Request) (*http.Response, er
 	return resp, err
 }
 
-// trackReceiver sets the receiver whose progress is reported, and keeps the last figures of the previous one.
-func (p *inboundTransfer) trackReceiver(r *transfer.Receiver) {
+// reportProgressFrom sets the receiver whose progress is reported, and keeps the last figures of the previous one.
+func (p *inboundTransfer) reportProgressFrom(r *transfer.Receiver) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.receiver != nil {

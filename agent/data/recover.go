@@ -43,7 +43,7 @@ func (p *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (
 
 	// If this host holds a mirror of the copy, updating the mirror takes the place of a pass.
 	if mirror := mirrorKeeper.Whole(p.id); mirror != 0 && !p.mirrorUnusable {
-		if p.comparedMirror != mirror { // the mirror is to become the live data, and the home's ledger does not show damage in it
+		if p.comparedMirror != mirror { // compare the files of a mirror that will go live: the source cannot see damage in them
 			mirrorKeeper.Distrust(p.id, mirror)
 			p.comparedMirror = mirror
 		}

@@ -35,7 +35,7 @@ func (k *Keeper) Serve(ctx context.Context, host string, id uint64) (http.Handle
 	switch from := s.Transfers[i].Source; {
 	case from.Kept != "":
 		e, err := k.findKeptData(ctx, from.Kept)
-		return serveTree(e.Path, k.lineageOf(e)), err
+		return dirTransferHandler(e.Path, k.lineageOf(e)), err
 	case from.Holder.ID != 0:
 		return k.mirrorDataHandler(copy, from.Holder.ID), nil
 	}
@@ -54,7 +54,7 @@ func (k *Keeper) Serve(ctx context.Context, host string, id uint64) (http.Handle
 func (k *Keeper) copyDataHandler(ctx context.Context, a topology.Assignment) (http.Handler, error) {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
-	id, want := copyOf(a), a.Data
+	id, want := assignedCopyID(a), a.Data
 	if err := k.claimCopyDirLocked(ctx, id, a.Created); err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (k *Keeper) copyDataHandler(ctx context.Context, a topology.Assignment) (ht
 	dir := k.cfg.Dirs.CopyDir(id)
 	switch nextDataPrepStep(a, held.ID, k.hasDataArrived(id, want)) {
 	case stepNone:
-		held, _ = k.markers.update(a, held, false) // data must be able to leave a full disk
+		held, _ = k.markers.update(a, held, false) // ignore a failed save, so that data can be moved off a full disk
 		if err := k.checkMissingVolume(id, held); err != nil {
 			return nil, err
 		}
@@ -77,7 +77,7 @@ func (k *Keeper) copyDataHandler(ctx context.Context, a topology.Assignment) (ht
 		if err := k.prepareCopyDataLocked(ctx, id, want); err != nil {
 			return nil, err
 		}
-	case stepClear: // it was never started here either, so its directory holds older data
+	case stepClear: // the copy was to start empty and never started here, so any files are older data
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "the copy has no data yet", http.StatusGone)
 		}), nil
@@ -87,15 +87,15 @@ func (k *Keeper) copyDataHandler(ctx context.Context, a topology.Assignment) (ht
 	}
 
 	if held = k.markers.readFromDisk(id); held.ID != want.ID {
-		return serveTree(dir, ""), nil
+		return dirTransferHandler(dir, ""), nil
 	}
-	if own, err := k.ensureOwnTimeline(id, held); err == nil { // a move includes the whole timeline
+	if own, err := k.forkLineageIfInherited(id, held); err == nil { // a move transfers all writes of the current timeline, so label it as whole
 		held.Lineage = own.Lineage.Whole()
 	}
-	return serveTree(dir, held.Lineage), nil
+	return dirTransferHandler(dir, held.Lineage), nil
 }
 
-func serveTree(dir string, l topology.Lineage) http.Handler {
+func dirTransferHandler(dir string, l topology.Lineage) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(transfer.HeaderLabel, string(l))
 		transfer.Source{Dir: dir}.ServeHTTP(w, r)
@@ -111,13 +111,13 @@ func (k *Keeper) mirrorDataHandler(id workload.CopyID, mirror uint64) http.Handl
 			return
 		}
 		defer release()
-		serveTree(tree, lineage).ServeHTTP(w, r)
+		dirTransferHandler(tree, lineage).ServeHTTP(w, r)
 	})
 }
 
-// ensureOwnTimeline returns the marker on a timeline that this process has begun. It forks and saves the marker if
-// necessary.
-func (k *Keeper) ensureOwnTimeline(id workload.CopyID, m dataMarker) (dataMarker, error) {
+// forkLineageIfInherited makes sure that a copy's lineage is on a timeline that this agent process started. If it is not, it
+// forks the lineage and saves the marker. It returns the resulting marker.
+func (k *Keeper) forkLineageIfInherited(id workload.CopyID, m dataMarker) (dataMarker, error) {
 	if k.markers.issued[id] == m.Lineage {
 		return m, nil
 	}
@@ -140,20 +140,20 @@ func (k *Keeper) Source(id workload.CopyID, want topology.Data, mirror topology.
 	}
 
 	if len(a.Spec.Volumes) > 0 {
-		held, _ = k.markers.update(a, held, false) // ensureOwnTimeline saves a new lineage
+		held, _ = k.markers.update(a, held, false) // ignore a failed save: forkLineageIfInherited below saves a new lineage
 	}
 	if err := k.checkMissingVolume(id, held); err != nil {
 		return mirrors.Source{}, err
 	}
 
-	// A mirror that is ahead of its home proves that the home's files were replaced by older ones.
+	// If the mirror is newer than the data on this host, then this host's files were replaced by older ones.
 	if mirror.Compare(held.Lineage) == topology.RelationNewer {
 		held.Checkpoint.Loss = newDataLoss("the files of " + k.cfg.Host + " were older than their mirror, as after a restore from a backup")
 		delete(k.markers.issued, id)
 	}
 
-	held.Lineage = cmp.Or(held.Lineage, a.Lineage.Anew(newTimelineID())) // an earlier release has left a copy that is not placed
-	held, err = k.ensureOwnTimeline(id, held)
+	held.Lineage = cmp.Or(held.Lineage, a.Lineage.Anew(newTimelineID())) // an unplaced copy's data that an earlier release left has no lineage yet
+	held, err = k.forkLineageIfInherited(id, held)
 	return mirrors.Source{Dir: k.cfg.Dirs.CopyDir(id), Lineage: held.Lineage, Serial: held.Checkpoint.Serial, Bytes: k.cfg.Usage(id).Bytes}, err
 }
 

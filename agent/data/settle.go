@@ -23,15 +23,15 @@ import (
 type dataPrepStep int
 
 const (
-	stepNone  dataPrepStep = iota // its directory holds that data
-	stepAdopt                     // the content of its directory becomes that data
-	stepPlace                     // the transferred data replaces its directory
-	stepClear                     // it begins with an empty directory
-	stepLose                      // its data is not here
+	stepNone  dataPrepStep = iota // nothing to do: the copy's directory already holds the assigned data
+	stepAdopt                     // accept the current content of the copy's directory as the assigned data
+	stepPlace                     // replace the copy's directory by the data of a complete transfer
+	stepClear                     // start the copy with an empty directory
+	stepLose                      // the copy's assigned data is missing from this host
 )
 
-// nextDataPrepStep decides what must happen before a copy starts. held is the ID of the data that its directory holds, 0 if
-// unknown. arrived means that a transfer of the wanted data is complete on this host.
+// nextDataPrepStep decides what must happen to a copy's directory before the copy starts. heldDataID is the ID of the data
+// in that directory, or 0 if unknown. arrived means that a transfer of the assigned data to this host is complete.
 func nextDataPrepStep(a topology.Assignment, heldDataID uint64, arrived bool) dataPrepStep {
 	switch want := a.Data; {
 	case want.ID == 0: // an app without volumes
@@ -40,7 +40,7 @@ func nextDataPrepStep(a topology.Assignment, heldDataID uint64, arrived bool) da
 		return stepPlace
 	case heldDataID == want.ID:
 		return stepNone
-	case a.Checkpoint.Serial > 0: // this host has had the data
+	case a.Checkpoint.Serial > 0: // this host had the data before, so the data is lost
 	case want.Origin == topology.DataFound:
 		return stepAdopt
 	case want.Origin == topology.DataEmpty:
@@ -72,7 +72,7 @@ func (k *Keeper) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, 
 	}
 
 	todo := nextDataPrepStep(a, held.ID, k.hasDataArrived(id, want))
-	if todo != stepNone && slices.ContainsFunc(s.Assignments, func(b topology.Assignment) bool { return copyOf(b) == id && b.Data != want }) {
+	if todo != stepNone && slices.ContainsFunc(s.Assignments, func(b topology.Assignment) bool { return assignedCopyID(b) == id && b.Data != want }) {
 		return errors.New("its data is being replaced")
 	}
 	if todo == stepPlace {
@@ -96,7 +96,7 @@ func (k *Keeper) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, 
 	}
 
 	held, err = k.markers.update(a, held, true)
-	if todo != stepNone { // otherwise the old marker is enough: a full disk must not prevent a restart
+	if todo != stepNone { // for unchanged data, ignore a failed save: a full disk must not prevent a restart
 		if err != nil {
 			return err
 		}
@@ -135,7 +135,8 @@ func (k *Keeper) missingDataRemedies(id workload.CopyID) topology.Remedies {
 	}
 	r.Backup = r.Backup || slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return o.Copy == r.Copy })
 
-	// Only the leader knows whether peers are ready, and whether a restore would overwrite their data.
+	// Do not suggest a backup for an app with peers. Only the leader knows whether the other copies are ready, and whether a
+	// restore would overwrite their data.
 	if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == r.Copy && a.Spec.HasPeers() }) {
 		r.Backup = false
 	}
@@ -172,7 +173,7 @@ func (k *Keeper) installArrivedTransfers(ctx context.Context, s topology.HostAss
 		if !k.hasDataArrived(id, a.Data) {
 			continue
 		}
-		if err := k.Settle(ctx, id, a.Data); err != nil { // its start tries again, and says why it cannot
+		if err := k.Settle(ctx, id, a.Data); err != nil { // the copy's start tries again, and reports any error
 			k.log.Warn("put data of a copy in its place", "copy", id.String(), "error", err)
 		}
 	}

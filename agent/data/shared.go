@@ -21,8 +21,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WithLenders returns the assignments, plus one for each lender (a copy whose volume another app borrows) that has data on
-// this host but is not placed, such as a job between its runs. Such an added assignment describes only the data.
+// WithLenders returns the assignments, plus one for each unplaced lender whose data is on this host. A lender is a copy
+// whose volume another app borrows; it may be unplaced if it is a job between runs. The added assignments describe only the
+// data.
 func WithLenders(placed []topology.Assignment) []topology.Assignment {
 	all := slices.Clip(placed)
 	for i := range placed {
@@ -46,9 +47,9 @@ func WithLenders(placed []topology.Assignment) []topology.Assignment {
 	return all
 }
 
-// Share makes a directory in a volume of the copy id ready to be mounted by other copies, or by that copy itself. dir is the
-// volume's path in the copy's directory, and subdir may be empty. Share fails while the data that the latest assignments
-// name is not here. If starts is set, the use counts as a change of the data.
+// Share prepares a directory in a volume of the given copy to be mounted, by that copy or by others. dir is the volume's
+// path in the copy's directory, and subdir may be empty. Share fails if the copy's currently assigned data is not on this
+// host. starts means that a copy is about to start on the volume, which counts as a change of the data.
 func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
 	a, _, err := k.localAssignment(id)
 	if err != nil || a.Data.ID == 0 {
@@ -139,7 +140,7 @@ func borrowedVolumeAt(a topology.Assignment, dir string) (topology.Borrowed, boo
 // withBorrowedVolume calls use with the directory that a copy sees in a volume that it borrows from another app.
 func (k *Keeper) withBorrowedVolume(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, use func(*os.Root) error) error {
 	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
-	before, moving, _ := k.localAssignment(id) // Share reports a lender that is not here
+	before, moving, _ := k.localAssignment(id) // Share below reports the error if the volume's owner is not on this host
 	switch {
 	case writes && v.ReadOnly:
 		return fmt.Errorf("volume %s is read-only for app %s; copy the files to %s:%s", b.Volume, a.Spec.Name, id, path.Join(path.Base(b.Dir), v.Subdir))
@@ -168,5 +169,5 @@ func (k *Keeper) withBorrowedVolume(ctx context.Context, a topology.Assignment, 
 	if err := use(dir); err != nil || !writes {
 		return err
 	}
-	return k.flushUserWrite(before, b.Dir)
+	return k.flushUploadedFiles(before, b.Dir)
 }

@@ -19,9 +19,9 @@ import (
 // tidyEvery is how often a Keeper cleans up after copies that have moved and transfers that have ended.
 const tidyEvery = 20 * time.Second
 
-// recordCopiesThatMayLeave writes a note for each copy that may leave with its data, or start elsewhere from a mirror or
-// backup. The note is needed because this host may never see the assignments that stop such a copy, if the next ones follow
-// at once. A note that a full disk refuses is tried again at each call.
+// recordCopiesThatMayLeave writes a .sent record for each copy that may move away with its data, or start elsewhere from a
+// mirror or backup. The later cleanup needs the record, because this host may miss the assignments that stop such a copy if
+// newer ones follow at once. A write that fails on a full disk is retried at each call.
 func (k *Keeper) recordCopiesThatMayLeave(s topology.HostAssignments) {
 	mayLeave := func(key topology.CopyKey) {
 		if path := k.cfg.copyFilePath(workload.CopyID(key), sentSuffix); !exists(path) {
@@ -140,13 +140,13 @@ func (p *dataLocations) forCopy(id workload.CopyID) topology.CopyData {
 	return topology.CopyData{}
 }
 
-// cleanUpEndedTransfer cleans up after the ended transfer that a note records, according to where the leader says the data is. A
-// leader of an earlier release may leave at.Number out.
+// cleanUpEndedTransfer cleans up after an ended transfer, whose record n is stored at path. The argument at is where the
+// leader says the copy's data is now. A leader of an earlier release may leave at.Number zero.
 func (k *Keeper) cleanUpEndedTransfer(ctx context.Context, path string, n transferRecord, at topology.CopyData) error {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
 	id := n.copyID()
-	s, _ := k.currentAssignments() // the leader's answer took time
+	s, _ := k.currentAssignments() // read again: the assignments may have changed while the leader was asked
 	here, held := at.Host == k.cfg.Host, k.markers.readFromDisk(id)
 	switch {
 	case isCopyDataMoving(s, id) || !exists(path):
@@ -159,17 +159,18 @@ func (k *Keeper) cleanUpEndedTransfer(ctx context.Context, path string, n transf
 			}
 		}
 		return os.Remove(path)
-	case here && (at.Number == n.ID || at.Number == 0 && held.ID <= n.ID && !isAssignedHere(s, id)): // the copy is not to run now
+	case here && (at.Number == n.ID || at.Number == 0 && held.ID <= n.ID && !isAssignedHere(s, id)): // the transfer holds the copy's current data: install it, though the copy does not run
 		return k.prepareCopyDataLocked(ctx, id, topology.Data{ID: n.ID, Origin: topology.DataMoved})
-	case at.Number != 0 && at.Number < n.ID: // the copy has kept its data
+	case at.Number != 0 && at.Number < n.ID: // the copy has kept its earlier data, so discard the transfer
 		return removeIncomingTransfer(filepath.Dir(path))
-	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id && a.Data.ID == n.ID }):
+	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id && a.Data.ID == n.ID }):
 		return nil
 	}
 	return k.moveTransferToRemoved(n)
 }
 
-// transferRecordPaths returns the paths of all notes: the .sent files and the done files.
+// transferRecordPaths returns the paths of all transfer records: the .sent files of outgoing data, and the done files of
+// complete incoming transfers.
 func (k *Keeper) transferRecordPaths() []string {
 	sent, _ := filepath.Glob(filepath.Join(k.cfg.Dir, "*"+sentSuffix))
 	done, _ := filepath.Glob(filepath.Join(k.cfg.Dir, incomingDir, "*", doneFile))
