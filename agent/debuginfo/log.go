@@ -35,8 +35,9 @@ type Log struct {
 	size  int
 }
 
-// logLine is one log record, with its attributes both unredacted and redacted. The choice depends on the package of pc,
-// which is looked up only for a report, because the lookup would keep the executable's symbol tables in memory.
+// logLine is one log record, with its attributes both unredacted and redacted. Which form a bug report shows depends on the
+// Go package that logged the record. That package is looked up from pc only when a report is made, because the lookup keeps
+// the executable's symbol tables in memory.
 type logLine struct {
 	at                   time.Time
 	level                slog.Level
@@ -52,11 +53,13 @@ func (l *Log) Keep(next *slog.Logger) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(next.Handler(), handler{log: l}))
 }
 
-type unkeptKey struct{}
+type skipLogCaptureKey struct{}
 
 // Unkept returns a context whose log lines no Log keeps. Use it for a log message that is not a constant, and so may contain
 // secrets.
-func Unkept(ctx context.Context) context.Context { return context.WithValue(ctx, unkeptKey{}, true) }
+func Unkept(ctx context.Context) context.Context {
+	return context.WithValue(ctx, skipLogCaptureKey{}, true)
+}
 
 func (l *Log) add(one logLine) {
 	l.mu.Lock()
@@ -97,7 +100,7 @@ type handler struct {
 }
 
 func (h handler) Enabled(ctx context.Context, level slog.Level) bool {
-	return level >= slog.LevelInfo && ctx.Value(unkeptKey{}) == nil
+	return level >= slog.LevelInfo && ctx.Value(skipLogCaptureKey{}) == nil
 }
 
 func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {

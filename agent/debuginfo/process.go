@@ -50,7 +50,7 @@ func Describe(v api.Version, notes []string) Host {
 
 func liveHeap() uint64 {
 	runtime.GC()
-	runtime.GC() // a sync.Pool keeps its buffers over one collection
+	runtime.GC() // collect twice, because the buffers in a sync.Pool survive one collection
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	return live[0].Value.Uint64()

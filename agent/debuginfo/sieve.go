@@ -32,8 +32,8 @@ func Event(e events.Event) ([]byte, error) {
 	return json.Marshal(e)
 }
 
-// redact returns a copy of v for encoding/json, with its text omitted. With keep, v's own strings are kept; the fields of
-// structs always follow allowedFields.
+// redact returns a copy of v for encoding/json, with its text omitted. If keep is true, strings in v are kept, except inside
+// structs, where allowedFields decides for each field.
 func redact(v reflect.Value, keep bool) any {
 	switch kind := v.Kind(); {
 	case kind == reflect.Invalid:
