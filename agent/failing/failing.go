@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// The ingress's counts are read every readInterval. After its copies have changed they are read each second for
-	// eagerFor, because ganglion apply returns soon after such a change.
+	// The ingress's request counts are read every readInterval. After the routes or their copies change, the counts are read
+	// each second for the duration eagerFor, because ganglion apply returns soon after such a change.
 	readInterval = 10 * time.Second
 	eagerFor     = 30 * time.Second
 
@@ -28,10 +28,10 @@ const (
 	minFailures = 5
 	// servedFor is how long a successful request is evidence that an app works. It outlasts two checks of the notifier.
 	servedFor = 45 * time.Second
-	// forgetAfter is how long without requests it takes to forget a failing period. The app's state is then unknown, and it
-	// does not count as served.
+	// forgetAfter is how long a version must get no requests before its period of failures is forgotten. Its state is then
+	// unknown: it counts neither as failing nor as working.
 	forgetAfter = 10 * time.Minute
-	// hangingAge is how long the requests in api.Traffic.Hanging have waited at least.
+	// hangingAge is the minimum age of the requests that api.Traffic.Hanging counts.
 	hangingAge = time.Minute
 )
 
@@ -40,8 +40,8 @@ type appVersion struct{ app, version string }
 // versionHistory is the recent request history of one version of an app.
 type versionHistory struct {
 	bad, all float64   // recent failed and total requests, weighted by their age
-	seen     time.Time // the last reading with requests
-	served   time.Time // the last reading with a success outside of a failing period
+	seen     time.Time // time of the last reading that had new requests
+	served   time.Time // time of the last reading with a successful request, outside a failing period
 
 	// The remaining fields describe the current period in which most requests have failed.
 	first, last time.Time // start of the period, and its last failure; first is zero if there is no such period
@@ -149,7 +149,7 @@ func (t *Tracker) Findings(now time.Time) Findings {
 // It is safe for concurrent use.
 type Watch struct {
 	Routed  func() bool
-	Changed chan struct{} // cap 1: the routes or their copies have changed
+	Changed chan struct{} // signals that the routes or their copies have changed; capacity 1
 	Read    func(context.Context) ([]api.Traffic, error)
 	Found   func() // called when the number of failing versions or the set of outliers has changed
 
@@ -181,7 +181,7 @@ func (w *Watch) Run(ctx context.Context) error {
 		}
 
 		now, wait := time.Now(), readInterval
-		if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is a trouble of its own
+		if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is reported elsewhere
 			t.Add(reading, now)
 			w.setFindings(t.Findings(now))
 		}
