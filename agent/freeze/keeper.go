@@ -44,7 +44,7 @@ type Config struct {
 	// File is the path of a file whose existence requests a freeze, as an operator's last resort. The Keeper reads and
 	// removes it. If File is empty, there is no such file.
 	File string
-	// Watch calls there whenever File may have appeared, until ctx ends. That callback does not block. If Watch is nil
+	// Watch calls its callback whenever File may have appeared, until ctx ends. The callback does not block. If Watch is nil
 	// or fails, File is polled twice a second.
 	Watch func(ctx context.Context, there func()) error
 	// Revoked reports whether the host with a public key was removed.
@@ -75,7 +75,7 @@ type Keeper struct {
 
 	mu         sync.Mutex // held while a change is saved and announced
 	set        recordSet
-	saveFailed chan struct{} // cap 1: the records could not be saved
+	saveFailed chan struct{} // signalled when the records could not be saved; capacity 1
 	stored     bool
 	changed    chan struct{}
 }
@@ -95,7 +95,7 @@ func New(cfg Config) (*Keeper, error) {
 		return nil, err
 	}
 	k.view.Store(k.set.view())
-	return k, k.checkFile()
+	return k, k.freezeIfRequestFileExists()
 }
 
 // load merges the saved records. It drops invalid ones, and then schedules a save of the rest.
@@ -207,7 +207,7 @@ func (k *Keeper) Merge(records [][]byte) error {
 
 func (k *Keeper) merge(b []byte) error {
 	if slices.ContainsFunc(k.set.all(), func(r *Signed) bool { return string(r.encode()) == string(b) }) {
-		return nil // most are known, and signatures are expensive to check
+		return nil // already known, as most records are: skip the expensive signature check
 	}
 	r, err := decodeRecord(k.cfg.Identity, b)
 	if err != nil {
@@ -294,21 +294,21 @@ func (k *Keeper) Run(ctx context.Context) error {
 			if retryTimer = nil; !k.retrySave() {
 				retryTimer = time.After(saveRetryInterval)
 			} else if k.cfg.File != "" {
-				signal(there) // the file was left in place
+				signal(there) // check the request file again: it was kept while saving failed
 			}
 		case b := <-k.inbox:
 			if err := k.Merge([][]byte{b}); err != nil {
 				k.cfg.Logger.Debug("merge freeze records", "error", err)
 			}
 		case <-there:
-			if err := k.checkFile(); err != nil {
+			if err := k.freezeIfRequestFileExists(); err != nil {
 				k.cfg.Logger.Error("asked to freeze by a file", "file", k.cfg.File, "error", err)
 			}
 		}
 	}
 }
 
-// watchFile calls there whenever the file that requests a freeze may have appeared, until ctx ends.
+// watchFile calls the given function whenever the file that requests a freeze may have appeared, until ctx ends.
 func (k *Keeper) watchFile(ctx context.Context, there func()) {
 	if k.cfg.File == "" {
 		return
@@ -332,9 +332,9 @@ func (k *Keeper) watchFile(ctx context.Context, there func()) {
 	}
 }
 
-// checkFile freezes if Config.File exists, and removes it once the freeze is saved. Each line
+// freezeIfRequestFileExists freezes if Config.File exists, and removes it once the freeze is saved. Each line
 // is "--hard" or the name of an app. An unreadable file freezes everything.
-func (k *Keeper) checkFile() error {
+func (k *Keeper) freezeIfRequestFileExists() error {
 	if k.cfg.File == "" || !k.retrySave() {
 		return nil
 	}
@@ -352,7 +352,7 @@ func (k *Keeper) checkFile() error {
 	apps = slices.DeleteFunc(apps, func(s string) bool { return s == "--hard" })
 
 	if _, err := k.Freeze(apps, hard); errors.Is(err, errNotStored) {
-		return nil // the file stays for the agent's next run
+		return nil // keep the request file, so that the unsaved freeze survives an agent restart
 	} else if err != nil {
 		return err
 	}

@@ -27,8 +27,8 @@ type Record struct {
 	Epoch uint64   `cbor:"1,keyasint"`
 	Thaw  bool     `cbor:"2,keyasint,omitempty"`
 	Hard  bool     `cbor:"3,keyasint,omitempty"`
-	Apps  []string `cbor:"4,keyasint,omitempty"` // sorted; none: everything
-	By    string   `cbor:"5,keyasint,omitempty"` // the host that froze, or at which the thaw was asked for
+	Apps  []string `cbor:"4,keyasint,omitempty"` // the frozen apps, sorted; empty means that everything is frozen
+	By    string   `cbor:"5,keyasint,omitempty"` // the host on which the freeze or thaw was requested
 	// Until is the Unix time from which the leader may thaw a freeze; 0: never. Earlier releases ignore it.
 	Until int64 `cbor:"6,keyasint,omitempty"`
 	// User names the requester. Earlier releases ignore it.
@@ -39,7 +39,7 @@ type Record struct {
 type Signed struct {
 	Record Record
 	body   []byte
-	cert   []byte // of the host; none for a thaw
+	cert   []byte // certificate of the signing host; empty for a thaw
 	sig    []byte
 	key    []byte // the public key in cert
 }
@@ -72,7 +72,7 @@ func signFreeze(id *trust.Identity, r Record) (*Signed, error) {
 	}
 	s := &Signed{Record: r, body: body, cert: cert, sig: sig}
 	if n := len(s.encode()); n > MaxRecord {
-		if r.User != "" { // the freeze matters more than the name
+		if r.User != "" { // drop the user's name to make the record fit
 			r.User = ""
 			return signFreeze(id, r)
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// maxFreezesPerHost is how many freezes of one host are kept if none of them covers another. A host that keeps its state
-// has only one, because each of its freezes covers the previous one.
+// maxFreezesPerHost limits the freeze records that are kept from one host, after redundant ones are dropped. Unless a host
+// loses its state, it has only one, because each of its freezes includes the previous one.
 const maxFreezesPerHost = 4
 
 // recordSet holds the last thaw, and the freezes that no thaw has ended. Merging is commutative, associative and
@@ -31,7 +31,7 @@ func (s recordSet) with(r *Signed) (recordSet, bool) {
 	} else {
 		next.freezes = append(next.freezes, r)
 	}
-	next.trim()
+	next.dropObsoleteFreezes()
 	same := next.thaw == s.thaw && slices.Equal(next.freezes, s.freezes)
 	if same {
 		return s, false
@@ -39,13 +39,13 @@ func (s recordSet) with(r *Signed) (recordSet, bool) {
 	return next, true
 }
 
-// trim drops freezes that are thawed or covered by another.
-func (s *recordSet) trim() {
+// dropObsoleteFreezes drops freezes that are thawed or covered by another.
+func (s *recordSet) dropObsoleteFreezes() {
 	slices.SortFunc(s.freezes, func(a, b *Signed) int { return b.compare(a) })
 	s.freezes = slices.CompactFunc(s.freezes, func(a, b *Signed) bool { return a.compare(b) == 0 })
 	var kept []*Signed
 	of := map[string]int{}
-	for _, r := range s.freezes { // a covering freeze comes first
+	for _, r := range s.freezes { // the sort puts a freeze before any that it makes redundant
 		switch {
 		case s.thaw != nil && r.Record.Epoch < s.thaw.Record.Epoch:
 		case slices.ContainsFunc(kept, func(k *Signed) bool { return k.Record.covers(r.Record) }):
@@ -131,11 +131,11 @@ type View struct {
 	Epoch  uint64          // the highest epoch of the current freezes; 0 if nothing is frozen
 	Thawed uint64          // epoch of the last thaw
 	By     string          // the host of the last freeze or thaw
-	User   string          // who asked for it, if known
-	Until  time.Time       // when the last of the current freezes ends; zero: one has no end
+	User   string          // who requested the last freeze or thaw, if known
+	Until  time.Time       // when the last of the current freezes ends; zero if any has no time limit
 	whole  bool            // everything is frozen
-	hard   bool            // with whole: restarts in place too
-	apps   map[string]bool // the frozen apps; true: restarts in place too
+	hard   bool            // the freeze of everything also forbids restarting copies in place
+	apps   map[string]bool // the frozen apps; the value is true if restarts in place are frozen too
 }
 
 func (s recordSet) view() *View {
@@ -147,7 +147,7 @@ func (s recordSet) view() *View {
 	for i := len(s.freezes) - 1; i >= 0; i-- {
 		r := s.freezes[i].Record
 		end = max(end, r.endTime())
-		v.Epoch, v.By, v.User = r.Epoch, r.By, r.User // rising
+		v.Epoch, v.By, v.User = r.Epoch, r.By, r.User // epochs rise during the loop, so the newest freeze wins
 		if len(r.Apps) == 0 {
 			v.whole, v.hard = true, v.hard || r.Hard
 		}
