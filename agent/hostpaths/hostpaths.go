@@ -31,11 +31,12 @@ const recheckEvery = 5 * time.Second
 type Config struct {
 	Host     string
 	Allowed  topology.HostPaths
-	Settings *topology.SettingsReport // for the advice in a refusal
-	// Closed lists the agent's directories, which no copy may see. A directory with a non-zero mode is created with that
-	// mode before it is hidden, because it could otherwise appear later.
+	Settings *topology.SettingsReport // where the host's settings come from; used to word the advice in a refusal
+	// Closed lists the agent's directories, which no copy may see. If a directory has a non-zero mode and is missing, it is
+	// created with that mode so that it can be hidden. Otherwise it would become visible to the copy if it were created
+	// later.
 	Closed map[string]fs.FileMode
-	Socket string // of the agent; a mount of a directory above it hides the socket's directory
+	Socket string // path of the agent's socket; its directory is hidden in any mount that contains it
 	// Changed is called after a change of Report. It must not block.
 	Changed func()
 }
@@ -43,7 +44,7 @@ type Config struct {
 // Guard checks which paths of this host copies may mount. Its methods may be called from any goroutine.
 type Guard struct {
 	cfg  Config
-	wake chan struct{} // cap 1
+	wake chan struct{} // signalled when the paths to check have changed; capacity 1
 
 	mu    sync.Mutex
 	asked []string
@@ -88,7 +89,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		if recheck = nil; len(asked) > 0 {
 			rules := g.resolveRules()
 			for _, path := range asked {
-				found = append(found, rules.describe(path))
+				found = append(found, rules.describePathForPlacement(path))
 			}
 			recheck = time.After(recheckEvery)
 		}
@@ -122,15 +123,16 @@ func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	return b, err == nil, err
 }
 
-// Hidden returns the agent's directories below real that a mount of real must hide, as for workload.Bind.Hide. real must
-// contain no symbolic links.
+// Hidden returns the agent's directories that must be hidden in a mount of the given host path, in the form of
+// workload.Bind.Hide. The path must contain no symbolic links.
 func (g *Guard) Hidden(real string) ([]string, error) { return g.resolveRules().dirsToHide(real) }
 
-// dirsToHide returns the agent's directories below real, relative to it, and creates those that must exist to be hidden.
+// dirsToHide returns the agent's directories below the given resolved path, relative to that path. It creates those that
+// must exist to be hidden.
 func (r resolvedRules) dirsToHide(real string) (below []string, err error) {
-	for _, dir := range r.hiddenIn(real) {
+	for _, dir := range r.hiddenDirsBelow(real) {
 		if mode := r.hidden[dir]; mode != 0 && os.Mkdir(dir, mode) == nil {
-			err = errors.Join(err, os.Chmod(dir, mode)) // the umask may have cut it
+			err = errors.Join(err, os.Chmod(dir, mode)) // the umask may have removed permission bits
 		}
 		below = append(below, strings.TrimPrefix(dir[len(real):], "/"))
 	}
@@ -140,8 +142,8 @@ func (r resolvedRules) dirsToHide(real string) (below []string, err error) {
 // resolvedRules is the Guard's configuration with its symbolic links resolved.
 type resolvedRules struct {
 	declared, real topology.HostPaths
-	closed         []string               // no mount may be, or lie in, one of these
-	hidden         map[string]fs.FileMode // directories that a mount above them hides
+	closed         []string               // paths that may not be mounted, nor anything below them
+	hidden         map[string]fs.FileMode // directories to hide in any mount that contains them
 }
 
 // resolveRules resolves the symbolic links in the configuration. It drops an allowed path that leads through a link which a
@@ -177,14 +179,14 @@ func (g *Guard) resolveRules() resolvedRules {
 	return r
 }
 
-// describe inspects a path, and adds the facts that only placement needs: whether a device is missing, and whether a
+// describePathForPlacement inspects a path, and adds the facts that only placement needs: whether a device is missing, and whether a
 // directory is empty.
-func (r resolvedRules) describe(path string) topology.HostPath {
+func (r resolvedRules) describePathForPlacement(path string) topology.HostPath {
 	p, real := r.inspect(path)
 	switch {
 	case real == "" && topology.IsDevice(path):
 		target, _, err := resolveLinks(path)
-		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target) // a link must not reveal other paths
+		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target) // only for device targets, so that a link cannot reveal whether other paths exist
 	case p.Readable && !p.Missing && !p.Agents:
 		p.Empty = isEmptyDir(real)
 	}
@@ -219,11 +221,11 @@ func (r resolvedRules) inspect(path string) (p topology.HostPath, real string) {
 
 	_, p.Agents = r.hidden[real]
 	p.Agents = p.Agents || slices.ContainsFunc(r.closed, func(dir string) bool { return pathtree.Within(real, dir) })
-	p.AboveAgents = len(r.hiddenIn(real)) > 0
+	p.AboveAgents = len(r.hiddenDirsBelow(real)) > 0
 	return p, real
 }
 
-func (r resolvedRules) hiddenIn(dir string) []string {
+func (r resolvedRules) hiddenDirsBelow(dir string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.hidden)), func(hidden string) bool { return !pathtree.Within(hidden, dir) })
 }
 
@@ -242,7 +244,7 @@ func resolveLinks(path string) (real string, links []string, err error) {
 			err = fmt.Errorf("resolve %s: %w", path, syscall.ELOOP)
 		}
 		switch {
-		case errors.Is(err, syscall.EINVAL): // it is no link
+		case errors.Is(err, syscall.EINVAL): // the path element is not a symbolic link
 			real = next
 		case err != nil:
 			return filepath.Join(append([]string{next}, rest...)...), links, err

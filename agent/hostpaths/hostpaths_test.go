@@ -80,7 +80,7 @@ func TestDescribeReportsEmptyAndMissingPaths(t *testing.T) {
 		top + "/srv/empty": {Empty: true}, top + "/srv/disk": {Empty: true}, top + "/srv/photos": {}, top + "/srv/absent": {Missing: true},
 		top + "/private": {}, top + "/absent": {}, "/dev/null": {}, "/dev/no-such-device": {Missing: true},
 	} {
-		if got := rules.describe(path); got.Empty != want.Empty || got.Missing != want.Missing {
+		if got := rules.describePathForPlacement(path); got.Empty != want.Empty || got.Missing != want.Missing {
 			t.Errorf("%s: %+v", path, got)
 		}
 	}
