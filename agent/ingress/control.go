@@ -28,8 +28,8 @@ const (
 // controlRequest is the one message that a client sends on a connection to an ingress process's control socket. Agents and
 // processes of different releases exchange it, so fields may only be added.
 type controlRequest struct {
-	Table        *proxy.Table `json:"table,omitempty"`       // nil: no change
-	Certificates certificates `json:"certificates,omitzero"` // nil: no change
+	Table        *proxy.Table `json:"table,omitempty"`       // the new routing table; nil keeps the current one
+	Certificates certificates `json:"certificates,omitzero"` // the new certificates; nil keeps the current ones
 	Traffic      bool         `json:"traffic,omitempty"`
 	Sockets      bool         `json:"sockets,omitempty"` // asks for the listening sockets
 }
@@ -37,7 +37,7 @@ type controlRequest struct {
 // controlAnswer is the ingress process's reply to a controlRequest. On the wire it follows one byte that carries the
 // sockets' file descriptors.
 type controlAnswer struct {
-	Ports   ports           `json:"ports,omitzero"` // at which the process accepts connections
+	Ports   ports           `json:"ports,omitzero"` // ports on which the process accepts connections
 	Why     string          `json:"why,omitempty"`  // why the process cannot open its ports
 	Traffic []proxy.Traffic `json:"traffic,omitempty"`
 
@@ -70,14 +70,14 @@ func callProcess(ctx context.Context, dir string, slot int, r controlRequest) (a
 	if err != nil {
 		return a, err
 	}
-	a.sockets = listenersIn(rights[:n])
+	a.sockets = listenersFromUnixRights(rights[:n])
 	err = json.NewDecoder(io.LimitReader(conn, maxAnswerBytes)).Decode(&a)
 	return a, err
 }
 
-// listenersIn returns the listeners in a control message, and closes its other descriptors.
-func listenersIn(rights []byte) (out []net.Listener) {
-	messages, _ := unix.ParseSocketControlMessage(rights) // the kernel has written it
+// listenersFromUnixRights returns the listeners in a control message, and closes its other descriptors.
+func listenersFromUnixRights(rights []byte) (out []net.Listener) {
+	messages, _ := unix.ParseSocketControlMessage(rights) // the kernel wrote the message, so it is well-formed
 	for _, m := range messages {
 		fds, _ := unix.ParseUnixRights(&m)
 		for _, fd := range fds {

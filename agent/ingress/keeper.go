@@ -31,7 +31,7 @@ import (
 
 // Services provides this host's view of the ready copies.
 type Services interface {
-	// View returns false while the host has no view.
+	// View returns the services and their ready copies, or false while the host does not know them yet.
 	View() (names.View, bool)
 	Changed() <-chan struct{}
 }
@@ -46,8 +46,8 @@ type Secrets interface {
 // Config configures a Keeper.
 type Config struct {
 	Dir      string   // directory for the table and the control sockets; it exists only while the ingress does
-	Command  []string // command line of the process (Run), without Dir; empty: none can start
-	Bind     string   // a loopback address, if several hosts on one machine share the ports; empty: all addresses
+	Command  []string // command that starts the ingress process; Dir is appended. If empty, none can start
+	Bind     string   // loopback address to listen on if hosts share a machine; empty for all addresses
 	Services Services
 	Secrets  Secrets
 	// Reported is called whenever the result of Report or Runs has changed. fault is the text for the host's notes, or "".
@@ -68,24 +68,24 @@ type Keeper struct {
 	cfg        Config
 	program    string // identifies the agent's executable file, to detect an upgrade
 	slots      [2]*slot
-	wake       chan struct{} // cap 1
+	wake       chan struct{} // wakes Run; capacity 1
 	adopted    chan []workload.Handle
 	tableStore tableStore
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
 	ended    bool // End was called: the host is leaving its mesh
-	current  publicState
+	current  reportedIngressState
 	changed  chan struct{}
-	content  servedContent // only Run changes it
+	content  servedContent // current routing table and certificates; only Run changes them
 }
 
-// publicState is the state of the ingress that the Keeper's exported methods report.
-type publicState struct {
+// reportedIngressState is the state of the ingress that the Keeper's exported methods report.
+type reportedIngressState struct {
 	wanted, ready, runs bool
 	fault               string
 	public              netip.Addr
-	slot                int // the slot whose process serves
+	slot                int // index of the slot whose process accepts connections
 }
 
 // New returns a Keeper. It queries the ingress processes that an earlier agent has left running, so that Ready stays true
@@ -199,18 +199,18 @@ func (k *Keeper) step() bool {
 	}
 
 	view, known := k.cfg.Services.View()
-	if known { // without a view, the table of a running process is better
-		k.updateContent(order, view)
+	if known { // while the ready copies are unknown, a running process keeps its current table
+		k.updateTableAndCertificates(order, view)
 	}
 
 	if k.cfg.Driver == nil {
-		k.publishState(publicState{wanted: true, ready: true})
+		k.publishState(reportedIngressState{wanted: true, ready: true})
 		return true
 	}
 
-	now := publicState{wanted: true, runs: true}
+	now := reportedIngressState{wanted: true, runs: true}
 	if k.cfg.Bind == "" {
-		now.public = k.state().nextPublic(order.Routes, publicAddr)
+		now.public = k.state().publicAddrToReport(order.Routes, publicAddr)
 	}
 	if known {
 		now.fault = k.reconcileSlots(order, portConflict(portsOf(order), a.Assignments, view))
@@ -224,9 +224,9 @@ func (k *Keeper) step() bool {
 	return true
 }
 
-// updateContent rebuilds the routing table and the certificates. It hands changes to the processes first, and then stores
+// updateTableAndCertificates rebuilds the routing table and the certificates. It hands changes to the processes first, and then stores
 // the table on disk.
-func (k *Keeper) updateContent(order *topology.IngressOrder, view names.View) {
+func (k *Keeper) updateTableAndCertificates(order *topology.IngressOrder, view names.View) {
 	was, earlier := k.content, certificates(nil)
 	if was.certificates != nil {
 		earlier = *was.certificates
@@ -315,10 +315,10 @@ func (k *Keeper) remove() {
 			k.cfg.Logger.Warn("remove the table of the ingress", "error", err)
 		}
 	}
-	k.publishState(publicState{runs: runs})
+	k.publishState(reportedIngressState{runs: runs})
 }
 
-func (k *Keeper) publishState(now publicState) {
+func (k *Keeper) publishState(now reportedIngressState) {
 	k.mu.Lock()
 	same := now == k.current
 	if !same {
@@ -331,7 +331,7 @@ func (k *Keeper) publishState(now publicState) {
 	}
 }
 
-func (k *Keeper) state() publicState {
+func (k *Keeper) state() reportedIngressState {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.current

@@ -20,7 +20,7 @@ import (
 // portOpener opens the listening sockets of an ingress process, or takes them over from its predecessor.
 type portOpener struct {
 	dir   string
-	other int // the slot of the predecessor
+	other int // slot of the previous ingress process, whose sockets may be taken over
 	bind  string
 	ports ports
 
@@ -71,7 +71,7 @@ func sharePort(_, _ string, socket syscall.RawConn) (err error) {
 func (o *portOpener) explainListenError(port int, key string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		if socket := socketAt(port); socket != o.socket || o.socketOwner == "" { // the search reads all of /proc
+		if socket := listeningSocketName(port); socket != o.socket || o.socketOwner == "" { // cached, because finding the socket's process reads all of /proc
 			o.socket, o.socketOwner = socket, processWithSocket(socket)
 		}
 		return fmt.Errorf("%s has port %d, which the ingress needs: stop that program, or set %s in the ingress block", o.socketOwner, port, key)
@@ -81,8 +81,8 @@ func (o *portOpener) explainListenError(port int, key string, err error) error {
 	return fmt.Errorf("the ingress cannot open port %d: %w", port, err)
 }
 
-// socketAt returns the name that /proc gives the socket that listens at a port; empty if there is none.
-func socketAt(port int) string {
+// listeningSocketName returns the name that /proc gives the socket that listens at a port; empty if there is none.
+func listeningSocketName(port int) string {
 	for _, path := range []string{"/proc/self/net/tcp", "/proc/self/net/tcp6"} {
 		f, err := os.Open(path)
 		if err != nil {
@@ -101,7 +101,7 @@ func socketAt(port int) string {
 func listenerInode(table io.Reader, port int) string {
 	const local, state, inode, listens = 1, 3, 9, "0A"
 	lines := bufio.NewScanner(table)
-	for lines.Scan(); lines.Scan(); { // after the heading
+	for lines.Scan(); lines.Scan(); { // the first Scan skips the header line
 		f := strings.Fields(lines.Text())
 		if len(f) <= inode || f[state] != listens {
 			break
@@ -119,7 +119,7 @@ func processWithSocket(socket string) string {
 	for _, path := range descriptors {
 		if target, err := os.Readlink(path); err == nil && target == socket {
 			dir := filepath.Dir(filepath.Dir(path))
-			name, _ := os.ReadFile(dir + "/comm") // it may just have ended
+			name, _ := os.ReadFile(dir + "/comm") // the process may have just exited
 			return fmt.Sprintf("process %s (%+q)", filepath.Base(dir), strings.TrimSpace(string(name)))
 		}
 	}

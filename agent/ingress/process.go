@@ -66,7 +66,7 @@ func Run(dir string) error {
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}) // fails if it is 0
+	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}) // fails harmlessly if the hard limit is already 0
 
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	p := &process{server: proxy.New(log), log: log, loaded: make(chan struct{})}
@@ -97,7 +97,7 @@ func (p *process) loadFiles(dir string) {
 
 func (p *process) serve(ctx context.Context, o *portOpener) error {
 	select {
-	case <-p.loaded: // without a table, it would take connections from its predecessor only to refuse them
+	case <-p.loaded: // wait for a table, or this process would take over connections that it cannot route
 	case <-ctx.Done():
 		return nil
 	}

@@ -12,10 +12,11 @@ import (
 // space that VPNs use, and the range for benchmarks.
 var unroutedRanges = [...]netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("198.18.0.0/15")}
 
-// nextPublic returns the host's public address for its report. find gets slower with each copy's interface, so it is called
-// only if a route exists about which ganglion apply would warn on a public host. It is also called at the first step,
-// because the apply of the first such route may come before the next report.
-func (s publicState) nextPublic(routes []topology.AppRoute, find func() netip.Addr) netip.Addr {
+// publicAddrToReport returns the host's public IP address for its report. The lookup function find gets slower with each copy's
+// network interface, so the previous address is normally reused. It is looked up only if there is a route that ganglion
+// apply warns about on a public host. It is also looked up at the ingress's first step, because the first such route may be
+// applied before the next report.
+func (s reportedIngressState) publicAddrToReport(routes []topology.AppRoute, find func() netip.Addr) netip.Addr {
 	if !s.wanted || slices.ContainsFunc(routes, func(r topology.AppRoute) bool { return r.Private() && r.Clients == "" && r.Redirect == "" }) {
 		return find()
 	}
@@ -24,7 +25,7 @@ func (s publicState) nextPublic(routes []topology.AppRoute, find func() netip.Ad
 
 // publicAddr returns an address of this host that the internet may reach, if it has one.
 func publicAddr() netip.Addr {
-	addrs, _ := net.InterfaceAddrs() // an error only means that apply gives no warning
+	addrs, _ := net.InterfaceAddrs() // on an error, ganglion apply merely omits its warning about a public host
 	for _, a := range addrs {
 		prefix, _ := netip.ParsePrefix(a.String())
 		if ip := prefix.Addr(); ip.IsGlobalUnicast() && !ip.IsPrivate() && !unroutedRanges[0].Contains(ip) && !unroutedRanges[1].Contains(ip) {

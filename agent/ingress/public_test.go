@@ -15,7 +15,7 @@ func TestAddressesAreListedAgainOnlyForAnOpenPrivateRoute(t *testing.T) {
 		{Name: "example.com"}: known, {Name: "a.lan", Clients: "10.0.0.0/8"}: known, {Name: "a.lan"}: found,
 	} {
 		routes := []topology.AppRoute{{Route: route}}
-		first, later := publicState{}.nextPublic(routes, find), publicState{wanted: true, public: known}.nextPublic(routes, find)
+		first, later := reportedIngressState{}.publicAddrToReport(routes, find), reportedIngressState{wanted: true, public: known}.publicAddrToReport(routes, find)
 		if first != found || later != want {
 			t.Errorf("%v: first %s, later %s", route, first, later)
 		}

@@ -47,8 +47,8 @@ type slotStatus struct {
 	busy    bool   // a process runs, or is wanted
 	unasked bool   // the process was adopted and has not been queried yet
 	version string // version of the process's spec; empty while it stops
-	ports   ports  // at which it accepts connections
-	fault   string // why it accepts none; empty while it starts
+	ports   ports  // ports on which the process accepts connections
+	fault   string // why the process accepts no connections; empty while it is starting
 }
 
 func (s slotStatus) serves() bool { return s.ports != ports{} }
@@ -58,12 +58,12 @@ func (s slotStatus) serves() bool { return s.ports != ports{} }
 type slot struct {
 	cfg     *Config
 	id      workload.CopyID
-	wake    chan struct{}   // cap 1: the content or the wanted spec has changed
-	changed chan<- struct{} // cap 1: the status has changed
+	wake    chan struct{}   // signalled when the served content or the wanted spec changes; capacity 1
+	changed chan<- struct{} // signalled when the slot's status changes; capacity 1
 
 	mu            sync.Mutex
 	content       servedContent
-	wanted        *workload.Spec // nil: no process
+	wanted        *workload.Spec // spec of the process that should run; nil if none should
 	wantedChanged bool           // wanted has changed, and the slot's goroutine has not seen that yet
 	decided       bool           // setWanted has been called; until then an adopted process is left alone
 	published     slotStatus
@@ -73,7 +73,7 @@ type slot struct {
 	spec    workload.Spec
 	handle  workload.Handle
 	exits   <-chan workload.Exit
-	stopped chan workload.StopEnded // not nil during a stop
+	stopped chan workload.StopEnded // receives the result of the stop in progress; nil if there is none
 	used    bool                    // the driver may have files of this slot
 	working slotStatus
 	sent    servedContent // the content that the process has received
@@ -134,7 +134,7 @@ func (s *slot) run(ctx context.Context, adopted workload.Handle) {
 	}
 
 	for ctx.Err() == nil {
-		wake := s.step(ctx, &stops, append(next, s.takeWanted()))
+		wake := s.step(ctx, &stops, append(next, s.takeWantedSpecChange()))
 		if s.handle != nil && (s.retry > 0 || s.sent != s.latestContent()) {
 			_ = s.syncProcess(ctx) // the probe reports a process that does not answer
 		}
@@ -173,8 +173,9 @@ func (s *slot) latestContent() servedContent {
 	return s.content
 }
 
-// takeWanted returns the wanted process as an input, if it has changed.
-func (s *slot) takeWanted() workload.Input {
+// takeWantedSpecChange returns the supervisor's next input: a workload.Want if the wanted process has changed, and otherwise a
+// workload.Tick.
+func (s *slot) takeWantedSpecChange() workload.Input {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.wantedChanged {
@@ -226,7 +227,7 @@ func (s *slot) step(ctx context.Context, stops *sync.WaitGroup, queue []workload
 				}
 				queue = append(queue, probed)
 			case workload.Emit:
-				s.handleNote(a.Note)
+				s.handleSupervisorEvent(a.Note)
 			}
 		}
 	}
@@ -245,8 +246,8 @@ func (s *slot) start(ctx context.Context, n int) workload.Input {
 	return workload.Started{Instance: h.Instance()}
 }
 
-// handleNote logs an event of the supervisor, and records a failure as the slot's fault.
-func (s *slot) handleNote(n workload.Note) {
+// handleSupervisorEvent logs an event of the supervisor, and records a failure as the slot's fault.
+func (s *slot) handleSupervisorEvent(n workload.Note) {
 	switch n.Kind {
 	case workload.NoteStarted, workload.NoteRestarted, workload.NoteStopped:
 		s.cfg.Logger.Info("ingress "+string(n.Kind), "pid", n.Instance.Pid, "log", s.cfg.LogFile(s.id))
@@ -324,7 +325,7 @@ func (s *slot) publishStatus(ctx context.Context) {
 	st := slotStatus{busy: !done && (s.handle != nil || s.spec.Version != ""), version: s.spec.Version, ports: s.working.ports, fault: s.working.fault}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st != s.published && !s.wantedChanged { // with an unread change, st is already out of date
+	if st != s.published && !s.wantedChanged { // if the wanted spec has changed meanwhile, st is already out of date
 		s.published = st
 		wakeup.Send(s.changed)
 	}

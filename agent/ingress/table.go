@@ -50,8 +50,8 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 // certificates maps each DNS name to its certificate chain and private key, as PEM.
 type certificates map[string][]byte
 
-// pickCertificates returns the certificates that the leader's order names. A name keeps its earlier certificate while get
-// does not have the new one yet.
+// pickCertificates returns the certificates that the leader has assigned to the ingress. A DNS name keeps its earlier
+// certificate until the new one has reached this host.
 func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(name string, version int) ([]byte, error)) certificates {
 	out := certificates{}
 	for name, ref := range o.Certificates {
@@ -64,9 +64,9 @@ func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(n
 	return out
 }
 
-// portConflict returns a message if an app on this host uses one of the ingress's ports, or "". An ingress that kept waiting
-// for such a port would take it during a restart of the app. The message does not name the app, because operators of other
-// apps see it.
+// portConflict returns a message if an app on this host uses one of the ingress's ports, or "". The ingress must not wait
+// for such a port, or it would grab the port when the app restarts. The message does not name the app, because operators of
+// other apps see it.
 func portConflict(want ports, assigned []topology.Assignment, view names.View) string {
 	for i, port := range want {
 		static := func(a topology.Assignment) bool {
@@ -83,8 +83,8 @@ func portConflict(want ports, assigned []topology.Assignment, view names.View) s
 	return ""
 }
 
-// chooseSlot returns the slot that should run the given version; the other slot holds the predecessor. A process that serves
-// is replaced in its own slot only if both slots serve.
+// chooseSlot returns which of the two process slots should run the given version of the ingress. It chooses the slot of a
+// process that still serves another version only if both slots have such a process.
 func chooseSlot(version string, slots [2]slotStatus) int {
 	rank := func(s slotStatus) int {
 		switch {

@@ -34,7 +34,7 @@ type client struct {
 	unflushed  bool
 
 	reading       sync.Mutex    // held during a read of the body; guards the next two fields
-	slowBodyTimer *time.Timer   // interrupts that read
+	slowBodyTimer *time.Timer   // interrupts a read of the body that takes too long
 	bodyTimeLeft  time.Duration // remaining time to wait for the body; waiting uses it up, and received bytes restore it
 
 	mu       sync.Mutex
@@ -66,7 +66,8 @@ func (c *client) end() {
 		if conn, ok := c.request.Context().Value(connKey{}).(*conn); ok && !failed && c.Header().Get("Connection") == "close" {
 			conn.bodyPending.Store(true)
 		}
-		// If net/http finds a read waiting, it clears the deadline before it discards the rest.
+		// First interrupt any pending read. If net/http found one, it would clear the deadline before it discards the rest
+		// of the body.
 		_ = c.controller().SetReadDeadline(pastDeadline)
 		c.reading.Lock()
 		defer c.reading.Unlock()
@@ -79,10 +80,10 @@ func (c *client) WriteHeader(code int) {
 		c.status = code
 		h := c.Header()
 		if _, ok := h["Content-Type"]; !ok {
-			h["Content-Type"] = nil // or net/http guesses one
+			h["Content-Type"] = nil // a nil entry keeps net/http from guessing a content type
 		}
-		// On a keep-alive connection net/http would discard a request body that the copy is still reading. In HTTP/2 this
-		// header becomes a GOAWAY.
+		// Close the connection during shutdown, or if an HTTP/1 request body is not fully read. On a keep-alive connection,
+		// net/http would discard the body while the copy is still reading it. In HTTP/2 this header becomes a GOAWAY.
 		if left, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.shuttingDown.Load() {
 			h.Set("Connection", "close")
 		}
@@ -138,8 +139,8 @@ func (c *client) bodyState() (left bool, err error) {
 	return c.bodyLeft, c.bodyErr
 }
 
-// attemptBody is the request body for one attempt at one copy. Closing it leaves the client's body open for the next
-// attempt.
+// attemptBody is the request body for one attempt to send a request to a copy. Closing it leaves the client's body open for
+// the next attempt.
 type attemptBody struct {
 	*client
 	limited bool // whether a slow body times out; false for gRPC, whose clients may be silent

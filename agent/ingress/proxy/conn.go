@@ -17,7 +17,7 @@ import (
 type connectionSet struct {
 	mu      sync.Mutex
 	open    map[*conn]struct{}
-	emptied chan struct{} // closed with the last connection, once allClosed was called
+	emptied chan struct{} // set by allClosed, and closed when the last connection is removed
 }
 
 func (cs *connectionSet) add(c *conn) {
@@ -108,9 +108,9 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// RemoteAddr also runs the TLS handshake, in a separate goroutine. It is the first method that net/http calls in a
-// connection's goroutine. A handshake in that goroutine would double the stack that an idle HTTP/2 connection keeps, which
-// is a fifth of its memory.
+// RemoteAddr returns the client's address. As the first method that net/http calls in a connection's goroutine, it also runs
+// the TLS handshake, in a separate goroutine. A handshake in the connection's own goroutine would double the stack that an
+// idle HTTP/2 connection keeps, which is a fifth of its memory.
 func (c *conn) RemoteAddr() net.Addr {
 	if secure := c.pendingTLS.Swap(nil); secure != nil {
 		done := make(chan struct{})
@@ -118,7 +118,7 @@ func (c *conn) RemoteAddr() net.Addr {
 			defer close(done)
 			ctx, cancel := context.WithTimeout(context.Background(), headerTimeout)
 			defer cancel()
-			_ = secure.HandshakeContext(ctx) // net/http asks again, and gets the same result
+			_ = secure.HandshakeContext(ctx) // net/http calls the handshake again, and gets the same result
 		}()
 		<-done
 	}

@@ -35,18 +35,18 @@ type exchange struct {
 	table  *routing
 	begun  time.Time
 
-	upload    *upload   // nil without a body, and for gRPC
+	upload    *upload   // the buffered request body; nil if there is no body, and for gRPC
 	waitStart time.Time // when the wait for a copy began
 
 	target    appPort
 	routePath string
-	trial     bool // the chosen copy is an ejected outlier, and this request is its trial
+	trial     bool // the chosen copy was ejected as an outlier, and this request tests it
 	stray     bool // the failure does not count against the copy; see knownPaths
 	grpc      bool
 	sticky    bool
 	backlog   bool     // a dial in this pass over the copies has timed out
 	chosen    *backend // the copy that the outcome counts against; nil if there is none
-	openIn    *counter // the counter that counts this request as open; nil once it is counted
+	openIn    *counter // the counter that includes this request as open; nil once its outcome is counted
 
 	code            int // status of the copy's response, until it is counted
 	took            time.Duration
@@ -56,7 +56,7 @@ type exchange struct {
 
 func (x *exchange) forward(route *Route) {
 	x.target, x.routePath, x.sticky = route.target(), route.Path, route.Sticky
-	x.grpc = x.in.ProtoMajor == 2 && hasType(x.in.Header, "application/grpc")
+	x.grpc = x.in.ProtoMajor == 2 && hasContentType(x.in.Header, "application/grpc")
 	x.openIn = x.table.pools[x.target].noCopyCounter
 	x.openIn.open.Add(1)
 	defer x.finish() // deferred, because ReverseProxy panics to abort a response that broke off
@@ -67,8 +67,8 @@ func (x *exchange) forward(route *Route) {
 	proxy.ServeHTTP(&x.client, x.in)
 }
 
-// hasType reports whether the content type is mediaType, with any suffix or parameters.
-func hasType(h http.Header, mediaType string) bool {
+// hasContentType reports whether the content type is mediaType, with any suffix or parameters.
+func hasContentType(h http.Header, mediaType string) bool {
 	rest, ok := strings.CutPrefix(h.Get("Content-Type"), mediaType)
 	return ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
@@ -112,10 +112,11 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			continue
 		}
 
-		// An outlier that is due for a trial gets only a duplicate, and another copy answers the client.
+		// An ejected copy that is due to be tested gets only a duplicate of the request, and another copy answers the
+		// client.
 		x.chosen, x.trial = b, b.health.isOutlier()
-		if x.trial && repeatable && table.pools[x.target].hasOther(b, tried) {
-			sendTrial(r, b)
+		if x.trial && repeatable && table.pools[x.target].hasOtherUntriedBackend(b, tried) {
+			probeEjectedBackend(r, b)
 			tried, x.trial = append(tried, b.endpoint), false
 			continue
 		}
@@ -170,8 +171,8 @@ func isDialError(err error) bool {
 	return ok
 }
 
-// waitForCopy waits for a new routing table, or with redial until it is time to dial again. It returns false if the request
-// has waited too long or the client has left.
+// waitForCopy waits for a new routing table. If redial is set, it waits at most until it is time to dial the copies again.
+// It returns false if the request has waited too long or the client has left.
 func (x *exchange) waitForCopy(table *routing, redial bool) bool {
 	wait := copyWaitTimeout - time.Since(x.waitStart)
 	if p := table.pools[x.target]; p != nil {
@@ -206,7 +207,7 @@ func (x *exchange) send(r *http.Request, b *backend, a attemptOptions) (*http.Re
 	if r.Body == nil { // watch for a hang only without a body, because an upload may take any time
 		b.counter.setWaiting(x, true)
 		defer b.counter.setWaiting(x, false)
-		if since, hangs := b.health.recordSent(time.Now(), b.counter.overdueAfter(minHangTime)); hangs {
+		if since, hangs := b.health.recordSent(time.Now(), b.counter.slowResponseThreshold(minHangTime)); hangs {
 			x.server.routing.Load().pools[x.target].ejectIfSiblingWorks(b, since, true)
 		}
 	}
@@ -217,14 +218,14 @@ func (x *exchange) send(r *http.Request, b *backend, a attemptOptions) (*http.Re
 func (x *exchange) onResponse(resp *http.Response) error {
 	x.code, x.took = resp.StatusCode, time.Since(x.begun)
 	x.chosen.health.resetUnanswered()
-	if x.code < http.StatusContinue || x.code > 999 { // only in HTTP/2; WriteHeader would panic
+	if x.code < http.StatusContinue || x.code > 999 { // an invalid status, possible only in HTTP/2, would make WriteHeader panic
 		return errStatus
 	}
 	if x.sticky {
 		x.setStickyCookie(resp.Header)
 	}
 
-	if x.code != http.StatusSwitchingProtocols && !x.grpc && !hasType(resp.Header, "text/event-stream") {
+	if x.code != http.StatusSwitchingProtocols && !x.grpc && !hasContentType(resp.Header, "text/event-stream") {
 		x.answer.ReadCloser, resp.Body = resp.Body, &x.answer
 		return nil
 	}
@@ -274,7 +275,7 @@ func (x *exchange) onError(w http.ResponseWriter, _ *http.Request, err error) {
 		})
 	}
 
-	if x.stopStreamWatch == nil { // a stream has been counted
+	if x.stopStreamWatch == nil { // a stream was already counted when its response began
 		x.took = time.Since(x.begun)
 		x.countRequest(code)
 	}
@@ -284,7 +285,7 @@ func (x *exchange) onError(w http.ResponseWriter, _ *http.Request, err error) {
 // finish releases the request's resources and counts a response that was passed on. A response that the copy broke off
 // counts as 502.
 func (x *exchange) finish() {
-	defer x.endOpen()
+	defer x.decrementOpenRequests()
 	if x.upload != nil {
 		x.upload.Close()
 		x.upload.release()
@@ -300,10 +301,10 @@ func (x *exchange) finish() {
 		x.code = http.StatusBadGateway
 	}
 	if paths := x.table.pools[x.target].noCopyCounter.paths; x.code < http.StatusBadRequest {
-		paths.noteWorks(x.in.URL.Path)
-	} else if x.code/100 == 5 && paths.isStray(x.in, x.routePath, time.Now()) {
+		paths.recordWorkingPath(x.in.URL.Path)
+	} else if x.code/100 == 5 && paths.isIgnorablePathFailure(x.in, x.routePath, time.Now()) {
 		x.stray = true
-		defer x.chosen.counter.countStray() // after the count, so that no reading has more strays than errors
+		defer x.chosen.counter.countStray() // deferred until the error is counted, so that strays never outnumber errors
 	}
 	x.countRequest(x.code)
 }
@@ -315,12 +316,12 @@ func (x *exchange) countRequest(code int) {
 			x.recordOutcome(code)
 		}
 	}
-	x.endOpen()
+	x.decrementOpenRequests()
 	counter.count(code, x.took, x.chosen)
 	x.code = 0
 }
 
-func (x *exchange) endOpen() {
+func (x *exchange) decrementOpenRequests() {
 	if x.openIn != nil {
 		x.openIn.open.Add(-1)
 		x.openIn = nil

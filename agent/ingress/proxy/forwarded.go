@@ -12,7 +12,7 @@ import (
 type remotePeer struct {
 	addr    netip.Addr
 	trusted bool
-	client  netip.Addr // addr, or the client that a trusted proxy names
+	client  netip.Addr // the client's address: the one that a trusted proxy names, or else addr
 }
 
 func peerOf(r *http.Request, trusted []netip.Prefix) remotePeer {
@@ -48,7 +48,7 @@ func (p remotePeer) setForwarded(out http.Header, in *http.Request) {
 	for key := range out {
 		// Drop names with underscores even from a trusted proxy: it does not filter that spelling, and CGI treats it like
 		// the one with hyphens.
-		if describesClient(key) && (!p.trusted || strings.Contains(key, "_")) {
+		if isClientForwardingHeader(key) && (!p.trusted || strings.Contains(key, "_")) {
 			delete(out, key)
 		}
 	}
@@ -57,7 +57,7 @@ func (p remotePeer) setForwarded(out http.Header, in *http.Request) {
 	if in.TLS != nil {
 		proto = "https"
 	}
-	values := []string{addr, addr, in.Host, proto} // one allocation for all
+	values := []string{addr, addr, in.Host, proto} // one allocation for all four header values
 	for i, key := range [...]string{"X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		out[key] = values[i : i+1 : i+1]
 	}
@@ -91,8 +91,8 @@ func (p remotePeer) originalClient(chain string, trusted []netip.Prefix) netip.A
 	return origin
 }
 
-// describesClient reports whether apps commonly take the client's address or scheme from a header.
-func describesClient(key string) bool {
+// isClientForwardingHeader reports whether key is a header from which apps commonly read the client's address or scheme.
+func isClientForwardingHeader(key string) bool {
 	if strings.Contains(key, "_") {
 		key = http.CanonicalHeaderKey(strings.ReplaceAll(key, "_", "-"))
 	}

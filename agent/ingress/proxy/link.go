@@ -67,8 +67,8 @@ func (l *backendConn) ReadFrom(r io.Reader) (int64, error) {
 	return io.CopyBuffer(struct{ io.Writer }{l}, r, buffer)
 }
 
-// isQuiet reports whether the copy has neither closed this idle connection nor written to it, so that it can be reused.
-func (l *backendConn) isQuiet() bool {
+// isReusable reports whether the copy has neither closed this idle connection nor written to it, so that it can be reused.
+func (l *backendConn) isReusable() bool {
 	if l.raw == nil {
 		return true
 	}
@@ -86,11 +86,11 @@ func (l *backendConn) reset() {
 }
 
 // roundTrip sends r once. If the response is read to its end and the connection can take another request, the connection
-// goes back to keep. Otherwise it is closed, at the latest when r's context ends.
+// returns to the given idle pool. Otherwise it is closed, at the latest when r's context ends.
 func (l *backendConn) roundTrip(r *http.Request, keep *idleConns) (*http.Response, error) {
 	t := &connLease{link: l, keep: keep, unwatch: context.AfterFunc(r.Context(), func() { l.conn.Close() })}
 	if r.Body != nil { // a copy may answer before it has read the body
-		r.Close = true // otherwise the app's worker may wait for the rest of the body, and then for the next request
+		r.Close = true // no keep-alive, or the app's worker may wait for the rest of the body and a next request
 		t.sent = make(chan error, 1)
 		go func() { t.sent <- l.send(r) }()
 	} else if err := l.send(r); err != nil {
@@ -150,7 +150,7 @@ type connLease struct {
 	link    *backendConn
 	keep    *idleConns
 	unwatch func() bool
-	sent    chan error // nil if the request has no body
+	sent    chan error // receives the result of sending the request; nil if the request has no body
 	body    io.Reader
 	last    bool // close the connection right after this response
 	ended   atomic.Bool
@@ -159,13 +159,13 @@ type connLease struct {
 func (t *connLease) Read(p []byte) (int, error) {
 	n, err := t.body.Read(p)
 	if err == io.EOF {
-		t.end(!t.last && t.link.r.Buffered() == 0 && t.wasSent())
+		t.end(!t.last && t.link.r.Buffered() == 0 && t.awaitRequestSent())
 		t.body, t.last = http.NoBody, true // another request may be using the connection now
 	}
 	return n, err
 }
 
-func (t *connLease) wasSent() bool {
+func (t *connLease) awaitRequestSent() bool {
 	if t.sent == nil {
 		return true
 	}
@@ -189,7 +189,7 @@ func (t *connLease) end(clean bool) {
 	switch {
 	case !t.unwatch() || !clean:
 		t.link.conn.Close()
-	case t.sent != nil: // let the copy close first: the side that does gets TIME_WAIT, which here would take up a port
+	case t.sent != nil: // let the copy close first, so that TIME_WAIT does not tie up a port on this side
 		time.AfterFunc(requestEndTimeout, func() { t.link.conn.Close() })
 	default:
 		t.keep.put(t.link)

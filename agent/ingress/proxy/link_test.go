@@ -113,7 +113,7 @@ func TestPostAvoidsALinkThatTheCopyHasClosed(t *testing.T) {
 		waittest.Until(t, "the end of the connection arrives", func() bool {
 			idle.mu.Lock()
 			defer idle.mu.Unlock()
-			return len(idle.idle) == 0 || !idle.idle[0].isQuiet()
+			return len(idle.idle) == 0 || !idle.idle[0].isReusable()
 		})
 	}
 }

@@ -24,13 +24,13 @@ func ReleaseMemory(ctx context.Context) {
 		metrics.Read(sample)
 		return sample[0].Value.Uint64()
 	}
-	releaseWhenQuiet(ctx, allocated, func() {
+	releaseMemoryWhenIdle(ctx, allocated, func() {
 		runtime.GC() // collect twice: only the second collection empties sync.Pools, and each one halves a stack
 		debug.FreeOSMemory()
 	})
 }
 
-func releaseWhenQuiet(ctx context.Context, allocated func() uint64, release func()) {
+func releaseMemoryWhenIdle(ctx context.Context, allocated func() uint64, release func()) {
 	for released := allocated(); ; {
 		before := allocated()
 		select {

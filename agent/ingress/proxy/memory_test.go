@@ -11,7 +11,7 @@ func TestReleaseWhenQuiet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var allocated atomic.Uint64
 		var releases atomic.Int32
-		go releaseWhenQuiet(t.Context(), allocated.Load, func() { releases.Add(1) })
+		go releaseMemoryWhenIdle(t.Context(), allocated.Load, func() { releases.Add(1) })
 		for range 60 {
 			time.Sleep(time.Second)
 			allocated.Add(quietBytes)

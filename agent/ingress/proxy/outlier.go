@@ -17,27 +17,29 @@ const (
 	longestEjection    = 5 * time.Minute
 	ejectionResetAfter = 10 * time.Minute // after so long in service, a copy's count of ejections is reset
 
-	// siblingFailures is how many of its last 32 requests another copy may have failed and still count as working.
+	// siblingFailures is the most failures, among its last 32 requests, with which another copy of the same version still
+	// counts as working.
 	siblingFailures = 3
 	// minHangTime is the minimum time without any response after which a copy counts as hanging.
 	minHangTime = 5 * time.Second
 
-	// A trial is a request that tests an ejected copy. For trialPreference, only a repeatable request may be the trial: the
-	// ejected copy gets a duplicate with at least trialTimeout to respond, and another copy answers the client.
+	// A trial is a request that tests an ejected copy. For the duration trialPreference after a trial becomes due, only a
+	// request that is safe to repeat is used. The ejected copy then gets a duplicate, with at least trialTimeout to respond,
+	// while another copy answers the client.
 	trialTimeout    = time.Second
 	trialPreference = 10 * time.Second
-	trialGap        = 5 * time.Second // between the starts of two trials
+	trialGap        = 5 * time.Second // minimum time between the starts of two trial requests
 )
 
 // copyHealth holds the recent request outcomes of one copy, for outlier detection. It is safe for concurrent use.
 type copyHealth struct {
 	mu          sync.Mutex
-	recent      uint32    // a bit for each of the last outcomes; set: it failed
-	lastSuccess time.Time // the last success
+	recent      uint32    // one bit for each of the last 32 requests, set if it failed
+	lastSuccess time.Time // time of the last successful request
 
 	failures     int       // consecutive failures
 	unanswered   int       // requests that were sent since the last outcome
-	failingSince time.Time // when the first of the failures ended
+	failingSince time.Time // when the current streak of failures began
 	waitingSince time.Time // when the first unanswered request was sent
 
 	ejectedAt  time.Time // when the copy was ejected; zero while it is in service
@@ -65,8 +67,8 @@ func (r *copyHealth) resetUnanswered() {
 	r.unanswered = 0
 }
 
-// recordSuccess records the success of a request that began at begun, and returns an ejected copy to service. A request from
-// before the ejection does that only for a copy that hung, because a failing copy may still answer some requests.
+// recordSuccess records a successful request, and returns an ejected copy to service. If the request began before the
+// ejection, the copy returns only if it was ejected for hanging, because a failing copy may still answer some requests.
 func (r *copyHealth) recordSuccess(begun, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,8 +146,8 @@ func (p *pool) ejectIfSiblingWorks(b *backend, since time.Time, hangs bool) {
 	}
 }
 
-// hasOther reports whether a copy besides b is in service and was not tried.
-func (p *pool) hasOther(b *backend, tried []*endpoint) bool {
+// hasOtherUntriedBackend reports whether a copy besides b is in service and was not tried.
+func (p *pool) hasOtherUntriedBackend(b *backend, tried []*endpoint) bool {
 	return slices.ContainsFunc(p.backends, func(o backend) bool {
 		return o.endpoint != b.endpoint && !slices.Contains(tried, o.endpoint) && !o.health.isOutlier()
 	})
@@ -168,9 +170,9 @@ func (x *exchange) recordOutcome(code int) {
 	}
 }
 
-// sendTrial sends an ejected copy a duplicate of a repeatable request, in the background. No client waits for the response.
-func sendTrial(r *http.Request, b *backend) {
-	ctx, cancel := context.WithTimeout(context.Background(), b.counter.overdueAfter(trialTimeout))
+// probeEjectedBackend sends an ejected copy a duplicate of a repeatable request, in the background. No client waits for the response.
+func probeEjectedBackend(r *http.Request, b *backend) {
+	ctx, cancel := context.WithTimeout(context.Background(), b.counter.slowResponseThreshold(trialTimeout))
 	duplicate := r.Clone(ctx)
 	go func() {
 		defer cancel()
@@ -185,6 +187,6 @@ func sendTrial(r *http.Request, b *backend) {
 			return
 		}
 		b.health.eject(time.Now(), err != nil)
-		b.counter.countDiverted(b)
+		b.counter.countBypassAsFailure(b)
 	}()
 }

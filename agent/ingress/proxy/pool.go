@@ -31,7 +31,7 @@ type pool struct {
 	selected      bool
 	down          bool
 	asleep        bool
-	wakeDeadline  time.Time // requests wait for the first copy until then
+	wakeDeadline  time.Time // until when requests wait for an app that is scaling up from zero
 }
 
 // updateWakeDeadline lets requests wait up to wakeTimeout for the app's first copy, if the app scales up from a count of 0
@@ -52,8 +52,8 @@ type backend struct {
 	copy    int
 }
 
-// newPool returns the pool for a route's backends. It reuses the endpoints of the previous table from before. The caller
-// holds s.mu.
+// newPool returns the pool for a route's backends. It reuses the endpoints of the previous routing table, which the map
+// before holds. The caller holds s.mu.
 func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
 	p := &pool{noCopyCounter: s.counters.counterFor(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + cookieID(r.Target())}
 	p.turn.Store(rand.Uint32()) // start at random, or frequent table updates would favour the first copy
@@ -90,16 +90,16 @@ func (p *pool) pick(tried []*endpoint, repeatable bool) *backend {
 		}
 		switch {
 		case !b.health.admit(repeatable):
-			b.counter.countDiverted(b)
+			b.counter.countBypassAsFailure(b)
 			outlier = cmp.Or(outlier, b)
 		case b.admit():
-			p.turn.Add(i) // otherwise the copy after an avoided one would get both shares
+			p.turn.Add(i) // advance past skipped copies, or the copy after them would get their share too
 			return b
 		default:
 			avoided = cmp.Or(avoided, b)
 		}
 	}
-	return cmp.Or(outlier, avoided) // an outlier at least accepts connections
+	return cmp.Or(outlier, avoided) // prefer an ejected copy to one whose dial failed: it at least accepts connections
 }
 
 // endpoint holds the connections to one copy's address, and that copy's health. It lives as long as the routing table lists
@@ -109,8 +109,8 @@ type endpoint struct {
 	addr       string
 	id         string // identifies the copy in a sticky cookie
 	idle       idleConns
-	sockets    silenceMonitor
-	listed     context.Context // cancelled by retire
+	sockets    deadHostMonitor
+	listed     context.Context // cancelled when the endpoint leaves the routing table or the server shuts down
 	unlist     context.CancelFunc
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
@@ -149,7 +149,7 @@ func (e *endpoint) dial() (net.Conn, error) {
 	return e.sockets.watch(c), nil
 }
 
-// attemptOptions say what may follow if one attempt of a request fails.
+// attemptOptions says whether and how a request can be retried if this attempt fails.
 type attemptOptions struct {
 	repeatable  bool // the request may be sent again
 	canFailOver bool // another copy could take the request, so a silent host is given up sooner
@@ -159,7 +159,7 @@ type attemptOptions struct {
 // and then it is unknown whether the request has run.
 func (e *endpoint) send(r *http.Request, a attemptOptions) (*http.Response, error) {
 	l := e.idle.take()
-	for ; l != nil && !l.isQuiet(); l = e.idle.take() {
+	for ; l != nil && !l.isReusable(); l = e.idle.take() {
 		l.conn.Close()
 	}
 	if l != nil && !a.repeatable { // close the idle connection too, because it may occupy one of the app's workers
@@ -217,7 +217,7 @@ func (e *endpoint) retire() {
 // idleConns is the pool of idle connections to one copy.
 type idleConns struct {
 	mu       sync.Mutex
-	idle     []*backendConn // the oldest first
+	idle     []*backendConn // idle connections, oldest first
 	expiring bool           // a timer will call expire
 	retired  bool
 }

@@ -27,7 +27,7 @@ const (
 	maxHeaderBytes = 64 << 10
 	idleTimeout    = 2 * time.Minute
 	bodyTimeout    = 30 * time.Second // the longest wait for the next bytes of a body
-	minBodyRate    = 100              // bytes a second
+	minBodyRate    = 100              // minimum rate of a request body, in bytes per second
 	writeTimeout   = time.Minute      // the longest wait for a client to read
 )
 
@@ -69,7 +69,7 @@ type routing struct {
 	Table
 	sites    map[string]*site
 	pools    map[appPort]*pool
-	replaced chan struct{} // closed by the next table
+	replaced chan struct{} // closed when a new routing table replaces this one
 }
 
 type appPort struct{ app, port string }
@@ -122,8 +122,9 @@ func (s *Server) SetTable(t Table) {
 	}
 }
 
-// Serve answers HTTP on plain and HTTPS on secure until ctx ends or a listener fails. Either listener may be nil. Serve then
-// closes both and shuts down gracefully: it returns when the last connection has closed, and after EndsWithin at the latest.
+// Serve answers HTTP on the first listener and HTTPS on the second, until ctx ends or a listener fails. Either listener may
+// be nil. Serve then closes both and shuts down gracefully: it returns when the last connection has closed, and after
+// EndsWithin at the latest.
 func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
 	var open connectionSet
 	var listeners []net.Listener

@@ -22,14 +22,14 @@ const (
 	minUnackedProbes = 3
 
 	inspectInterval  = 500 * time.Millisecond
-	slowInspectTicks = 10 // a connection with the long timeout is inspected only at every so many ticks
+	slowInspectTicks = 10 // ticks between two inspections of a connection that has the long timeout
 )
 
 var errSilent = errors.New("the host of the copy does not answer")
 
-// silenceMonitor watches the TCP connections to one copy, and closes them when the copy's host stops acknowledging packets.
-type silenceMonitor struct {
-	givenUp atomic.Bool // the table lacks the copy, or says that its host is down
+// deadHostMonitor watches the TCP connections to one copy, and closes them when the copy's host stops acknowledging packets.
+type deadHostMonitor struct {
+	givenUp atomic.Bool // the routing table no longer lists the copy, or says that its host is down
 
 	mu       sync.Mutex
 	open     map[*monitoredConn]struct{}
@@ -40,14 +40,14 @@ type silenceMonitor struct {
 // monitoredConn is a TCP connection to a copy.
 type monitoredConn struct {
 	*net.TCPConn
-	monitor     *silenceMonitor
+	monitor     *deadHostMonitor
 	canFailOver atomic.Bool // another copy could take the pending request, so the short timeout applies
 	cut         atomic.Bool // the monitor has closed the connection because the host was silent
-	probing     bool        // the kernel sends a probe each second; guarded by of.mu
+	probing     bool        // the kernel sends a keep-alive probe each second; guarded by monitor.mu
 }
 
 // watch starts to monitor c, and returns the connection to use in its place.
-func (ss *silenceMonitor) watch(c net.Conn) net.Conn {
+func (ss *deadHostMonitor) watch(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return c
@@ -63,14 +63,14 @@ func (ss *silenceMonitor) watch(c net.Conn) net.Conn {
 	return s
 }
 
-func (ss *silenceMonitor) inspect() {
+func (ss *deadHostMonitor) inspect() {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	ss.turn++
 	for s := range ss.open {
 		if brief := ss.givenUp.Load() || s.canFailOver.Load(); (brief || ss.turn%slowInspectTicks == 0) && s.isHostSilent(brief) {
 			s.cut.Store(true)
-			_ = s.SetLinger(0) // a host that returns must not get the rest of the request
+			_ = s.SetLinger(0) // discard unsent data, so that a host that comes back does not get the request
 			s.TCPConn.Close()
 			delete(ss.open, s)
 		}
@@ -80,8 +80,8 @@ func (ss *silenceMonitor) inspect() {
 	}
 }
 
-// isHostSilent reports whether the copy's host has acknowledged nothing for silenceTimeout, or with brief for
-// shortSilenceTimeout. With brief it also makes the kernel probe an idle connection every second.
+// isHostSilent reports whether the copy's host has acknowledged nothing for silenceTimeout. If brief is set, it uses
+// shortSilenceTimeout instead, and also makes the kernel probe an idle connection every second.
 func (s *monitoredConn) isHostSilent(brief bool) bool {
 	var info *unix.TCPInfo
 	raw, err := s.SyscallConn()

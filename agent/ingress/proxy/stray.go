@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// A crawler that requests one broken URL must not look like an outage. So a failure counts as "stray", and not against the
-// app, if it is a GET or HEAD of one single path that has never worked, up to straysPerMinute times a minute.
+// A crawler that requests one broken URL must not look like an outage. A failed GET or HEAD of a path that has never worked
+// is therefore "stray", and does not count against the app. This applies to only one path at a time, and to at most
+// straysPerMinute requests a minute.
 const (
 	straysPerMinute    = 20
-	strayPathRetention = 10 * time.Minute // this long after the broken path's last failure, another path may take its place
+	strayPathRetention = 10 * time.Minute // time after a broken path's last failure until another path may count as stray
 )
 
 // knownPaths remembers which paths of an app have worked. It is safe for concurrent use.
@@ -25,8 +26,8 @@ type knownPaths struct {
 
 	mu     sync.Mutex
 	stray  uint64    // the hash of the broken path
-	last   time.Time // of its last failure
-	minute time.Time // start of the minute that strays counts
+	last   time.Time // time of the broken path's last failure
+	minute time.Time // start of the minute in which the field strays is counted
 	strays int
 }
 
@@ -34,15 +35,15 @@ func (k *knownPaths) bitFor(hash uint64) (word *atomic.Uint64, mask uint64) {
 	return &k.worked[hash/64%uint64(len(k.worked))], 1 << (hash % 64)
 }
 
-func (k *knownPaths) noteWorks(path string) {
+func (k *knownPaths) recordWorkingPath(path string) {
 	if word, mask := k.bitFor(maphash.String(k.seed, path)); word.Load()&mask == 0 {
 		word.Or(mask)
 	}
 }
 
-// isStray reports whether a 5xx response to r should not count against the app: r reads the one broken path that has never
+// isIgnorablePathFailure reports whether a 5xx response to r should not count against the app: r reads the one broken path that has never
 // worked. The route's own path never counts as stray.
-func (k *knownPaths) isStray(r *http.Request, routePath string, now time.Time) bool {
+func (k *knownPaths) isIgnorablePathFailure(r *http.Request, routePath string, now time.Time) bool {
 	hash := maphash.String(k.seed, r.URL.Path)
 	word, mask := k.bitFor(hash)
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead

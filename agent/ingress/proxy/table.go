@@ -5,7 +5,7 @@ import "net/netip"
 // Table is all that a Server needs to route requests. It is stored as JSON.
 type Table struct {
 	HTTPPort  int `json:"http_port"`
-	HTTPSPort int `json:"https_port"` // the port that redirects to HTTPS lead to
+	HTTPSPort int `json:"https_port"` // the port to use in redirects to HTTPS
 	// Trusted are the proxies in front of the ingress, whose forwarded headers are passed on.
 	Trusted []netip.Prefix `json:"trusted,omitempty"`
 	// Thumbprint is the key thumbprint of the mesh's ACME account. Without it no challenge is answered.
@@ -23,14 +23,14 @@ type Table struct {
 
 // Route sends the requests for a name and a path to a port of an app.
 type Route struct {
-	Name  string `json:"name"` // a leading "*." stands for exactly one label
-	Path  string `json:"path"` // a prefix by whole segments
+	Name  string `json:"name"` // DNS name; a leading "*." matches exactly one label
+	Path  string `json:"path"` // path prefix, matched by whole segments
 	App   string `json:"app"`
 	Port  string `json:"port"`
-	Plain bool   `json:"plain,omitempty"` // served on the HTTP port instead of redirected
+	Plain bool   `json:"plain,omitempty"` // serve the route over HTTP, instead of redirecting to HTTPS
 	ACME  bool   `json:"acme,omitempty"`  // HTTP-01 challenges for the name are answered
 
-	Asleep   bool `json:"asleep,omitempty"`   // the app has a count of 0, which a request may raise
+	Asleep   bool `json:"asleep,omitempty"`   // the app is scaled to zero, and a request may scale it up
 	Selected bool `json:"selected,omitempty"` // a check selects the copies; a copy's streams are closed when it is deselected
 	Down     bool `json:"down,omitempty"`     // the mesh considers the hosts of all the route's backends failed
 

@@ -21,30 +21,30 @@ const countRetention = 10 * time.Minute
 // Traffic counts the requests to one version of an app since the Server first knew that version.
 type Traffic struct {
 	App       string         `json:"app"`
-	Version   string         `json:"version,omitempty"` // empty if no copy was asked
+	Version   string         `json:"version,omitempty"` // the app's version; empty for requests that were sent to no copy
 	Codes     map[int]uint64 `json:"codes"`
-	Durations Histogram      `json:"durations"` // until the header of the answer
+	Durations Histogram      `json:"durations"` // time from each request until its response header
 
 	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after waiting at least a second
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have been waiting for longer than hangTimeout
-	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
+	Open      uint64 `json:"open,omitempty"`      // requests in progress, not yet in Codes; set only in the entry without a Version
 
-	Stray uint64 `json:"stray,omitempty"` // answers with status 5xx that say nothing about the app; see knownPaths
+	Stray uint64 `json:"stray,omitempty"` // 5xx responses for one URL that never worked, not held against the app; see knownPaths
 
-	Copies map[int]CopyTraffic `json:"copies,omitempty"` // by Backend.Copy; Add leaves it out
+	Copies map[int]CopyTraffic `json:"copies,omitempty"` // request counts by copy number; the method Add ignores them
 }
 
 // CopyTraffic counts the requests to one copy.
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
-	Failed   uint64 `json:"failed"` // with status 5xx, abandoned, or kept from the copy because it is an outlier
+	Failed   uint64 `json:"failed"` // requests that got a 5xx, were abandoned, or bypassed the copy as an outlier
 	Outlier  bool   `json:"outlier,omitempty"`
 }
 
 const (
 	abandonedAfter = time.Second
-	// hangTimeout is how long a request must wait to count as hanging. The limit is higher for a version that has
-	// successfully answered that late, because it serves long polls.
+	// hangTimeout is how long a request must wait to count as hanging. To allow for long polls, the limit rises to twice the
+	// version's slowest successful response, if that is longer.
 	hangTimeout = time.Minute
 )
 
@@ -74,7 +74,7 @@ var Bounds = [...]time.Duration{
 // Histogram counts each duration in one bucket. The last bucket has those above all Bounds.
 type Histogram struct {
 	Counts [len(Bounds) + 1]uint64 `json:"counts"`
-	Sum    float64                 `json:"sum"` // seconds
+	Sum    float64                 `json:"sum"` // sum of all durations, in seconds
 }
 
 // Traffic returns the counts by app and version, without versions that had no request. The counts
@@ -120,7 +120,7 @@ func (s *Server) Traffic() []Traffic {
 type counter struct {
 	unusedSince time.Time // when the version left the table; guarded by Server.mu
 	open        atomic.Int64
-	paths       *knownPaths // set only in the app's counter that has no version
+	paths       *knownPaths // the app's URL paths that have worked; set only in the counter without a version
 
 	mu      sync.Mutex
 	counts  Traffic
@@ -148,17 +148,17 @@ func (c *counter) countHanging() (n uint64) {
 	return n
 }
 
-// overdueAfter returns the time after which a response of this version is overdue: twice its slowest successful response,
-// and at least least.
-func (c *counter) overdueAfter(least time.Duration) time.Duration {
+// slowResponseThreshold returns the time after which a response of this version is overdue: twice its slowest successful response,
+// but no less than the given minimum.
+func (c *counter) slowResponseThreshold(least time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(least, 2*c.slowest)
 }
 
-// countDiverted counts a request that was kept from an ejected copy as a failure of that copy. A reflex that watches the
+// countBypassAsFailure counts a request that was kept from an ejected copy as a failure of that copy. A reflex that watches the
 // copy's failed requests then still sees the fault.
-func (c *counter) countDiverted(outlier *backend) {
+func (c *counter) countBypassAsFailure(outlier *backend) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if counts := c.counts.Copies[outlier.copy]; c.counts.Copies != nil {

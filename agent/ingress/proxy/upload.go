@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	maxBuffered    = 16 << 20 // bytes that are buffered of one body
-	maxAllBuffered = 64 << 20 // bytes of all bodies together, not counting the first piece of each
+	maxBuffered    = 16 << 20 // limit on the bytes buffered for one request body
+	maxAllBuffered = 64 << 20 // limit on the bytes buffered for all bodies, not counting the first piece of each
 	// A body without a length may be a stream, whose client waits for the response. Its buffering ends when one piece takes
 	// pieceTimeout, or all pieces take bufferTimeout.
 	pieceTimeout  = 2 * time.Second
@@ -23,7 +23,7 @@ const (
 // pieceTimeoutFor returns how long to wait for one piece of a body without a length. Forms and JSON get more time, because
 // they are seldom streams. The result stays below bodyTimeout.
 func pieceTimeoutFor(h http.Header) time.Duration {
-	if hasType(h, "application/json") || hasType(h, "multipart/form-data") || hasType(h, "application/x-www-form-urlencoded") {
+	if hasContentType(h, "application/json") || hasContentType(h, "multipart/form-data") || hasContentType(h, "application/x-www-form-urlencoded") {
 		return 10 * pieceTimeout
 	}
 	return pieceTimeout
@@ -34,7 +34,7 @@ func pieceTimeoutFor(h http.Header) time.Duration {
 type upload struct {
 	pieces net.Buffers
 	rest   io.Reader
-	pipe   net.Conn // nil if the body has a length
+	pipe   net.Conn // pipe through which a body of unknown length is read; otherwise nil
 
 	totalBuffered *atomic.Int64 // the bytes that all uploads hold
 	share         atomic.Int64  // this upload's share of totalBuffered
@@ -114,7 +114,7 @@ func (u *upload) Close() error {
 // connection would end the request.
 type pipedBody struct {
 	net.Conn
-	err error // of the body; set before the pipe ends
+	err error // error from reading the body; set before the pipe is closed
 }
 
 // newPipedBody starts a goroutine that copies body into the pipe. The goroutine ends with the body, or once Close was called
