@@ -15,7 +15,8 @@ import (
 
 // Config configures a Keeper. Every field is required.
 type Config struct {
-	// Limits returns the users' settings that restrict a cordon, and a channel that is closed when the freeze changes.
+	// Limits returns the settings that restrict when this host may cordon itself, and a channel that is closed when the mesh
+	// is frozen or thawed.
 	Limits func() (Limits, <-chan struct{})
 	// Changed is called with each new cordon state. It must not block.
 	Changed func(api.Cordon)
@@ -25,7 +26,7 @@ type Config struct {
 // blocks.
 type Keeper struct {
 	cfg  Config
-	wake chan struct{} // cap 1
+	wake chan struct{} // capacity 1; signals Run that a finding or a limit has changed
 
 	mu    sync.Mutex
 	state State
@@ -70,22 +71,24 @@ func (k *Keeper) Current() api.Cordon {
 	return k.state.current
 }
 
-// DiskChanged records why the disk refuses writes, in the words of package durable, or "" if it accepts them.
+// DiskChanged records whether the disk accepts writes. why is the reason for failed writes as package durable reports it, or
+// "" if writes succeed.
 func (k *Keeper) DiskChanged(why string) {
 	switch {
 	case why == "":
 		k.setFinding(Disk, api.Cordon{})
-	case durable.LacksSpace(why): // the spare files still let the host store its orders
+	case durable.LacksSpace(why): // a full disk can still store the leader's orders, thanks to reserved spare files
 		k.setFinding(Disk, api.Cordon{Cause: topology.CordonDiskFull, Why: why})
 	default:
 		k.setFinding(Disk, api.Cordon{Cause: topology.CordonDisk, Why: why})
 	}
 }
 
-// Judged records whether other hosts can reach this host. While they are undecided, their last verdict stands.
+// Judged records the verdict on whether other hosts can reach this host. An undecided verdict leaves the previous one in
+// force.
 func (k *Keeper) Judged(verdict reach.Verdict) {
 	switch verdict {
-	case reach.Reachable, "": // a leader of an earlier release asks nobody
+	case reach.Reachable, "": // the verdict is empty if the leader's release has no reachability checks
 		k.setFinding(Witnesses, api.Cordon{})
 	case reach.Unreachable:
 		k.setFinding(Witnesses, api.Cordon{Cause: topology.CordonUnreachable})

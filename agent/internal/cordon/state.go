@@ -13,7 +13,7 @@ import (
 // Source is a part of the agent that can find its host unfit. If several do, the one with the lowest value names the cause.
 type Source int
 
-// The sources.
+// The sources that can find a host unfit, in order of precedence.
 const (
 	Disk Source = iota
 	Witnesses
@@ -21,8 +21,8 @@ const (
 	numSources
 )
 
-// A host that has recovered stays cordoned for firstHold. That time doubles, up to longestHold, with each cordon that begins
-// within relapseWithin of the end of the last one.
+// A host that has recovered stays cordoned for firstHold. If it becomes unfit again less than relapseWithin after that wait
+// has ended, the next wait is twice as long, up to longestHold.
 const (
 	firstHold     = 10 * time.Second
 	longestHold   = 16 * time.Minute
@@ -31,8 +31,8 @@ const (
 
 // Limits are the users' settings that restrict when a host cordons itself.
 type Limits struct {
-	Off    bool // the setting self_cordon
-	Frozen bool // no new cordon begins, but an existing one may continue and end
+	Off    bool // the setting self_cordon is off, so the host never cordons itself
+	Frozen bool // the mesh is frozen: no new cordon begins, but an existing one may continue and end
 }
 
 // State decides whether a host is cordoned. It does no I/O and reads no clock. The zero value is a host in service.
@@ -40,8 +40,8 @@ type State struct {
 	findings [numSources]api.Cordon
 
 	current   api.Cordon
-	episodes  int       // in a row
-	holdUntil time.Time // when the last hold ends or has ended
+	episodes  int       // number of cordons in a row, each within relapseWithin of the previous one
+	holdUntil time.Time // end of the latest wait between the host's recovery and its return to service
 }
 
 // Find records the finding of a source. A finding with an empty cause means that the source finds nothing wrong.
@@ -58,7 +58,7 @@ func (s *State) Step(now time.Time, limits Limits) (current api.Cordon, wake tim
 		s.current = api.Cordon{}
 	case finding.Cause != "" && (s.current.Cause != "" || !limits.Frozen):
 		if !wasUnfit {
-			s.beginEpisode(now)
+			s.countConsecutiveCordon(now)
 		}
 		s.current = finding
 	case wasUnfit:
@@ -83,7 +83,7 @@ func (s *State) worstFinding() api.Cordon {
 	return api.Cordon{}
 }
 
-func (s *State) beginEpisode(now time.Time) {
+func (s *State) countConsecutiveCordon(now time.Time) {
 	if now.Sub(s.holdUntil) >= relapseWithin {
 		s.episodes = 0
 	}

@@ -1,7 +1,7 @@
 // Package dump keeps a restored dump in the directory of a copy until the copy has loaded it.
 //
-// While the dump is there, the volumes next to it count as incomplete. The dump goes with them into a move, a mirror and
-// removed/, so that half-loaded data is never mistaken for complete data.
+// While the dump file exists, the volumes in the same directory count as incomplete. The dump stays with the volumes when
+// they are moved, mirrored or set aside in removed/, so that half-loaded data is never mistaken for complete data.
 package dump
 
 import (
@@ -21,13 +21,13 @@ import (
 // The names of the dump's files in the directory of a copy. The copy can replace them, so they are not trusted.
 const (
 	dataFile    = ".ganglion-dump"
-	commandFile = ".ganglion-dump.json" // the argv that reads it
+	commandFile = ".ganglion-dump.json" // holds the command line that loads the dump, as JSON
 
 	maxCommand = 1 << 20
 )
 
-// Stage turns the file name in dir into that directory's pending dump, stores the command that reads it, and returns the
-// dump's size. It flushes nothing.
+// Stage marks a file in dir as the dump to be loaded, by renaming it from name to dataFile. It also stores the command that
+// loads the dump, and returns the dump's size. It syncs nothing to disk.
 func Stage(dir, name string, command []string) (size int64, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -102,6 +102,6 @@ func Finish(dir string) error {
 	if err := os.Remove(filepath.Join(dir, dataFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	_ = os.Remove(filepath.Join(dir, commandFile)) // harmless without the dump
+	_ = os.Remove(filepath.Join(dir, commandFile)) // a leftover command file is harmless once the dump is gone
 	return durable.SyncDir(dir)
 }

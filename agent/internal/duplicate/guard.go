@@ -1,10 +1,10 @@
 // Package duplicate detects that two machines have the identity of one host, and makes one of them yield.
 //
-// A machine that is cloned with its data_dir has the identity of the original: its name, key and Raft server. The
-// machine that the mesh knows keeps running. The other cannot join gossip because its name is taken, and so asks the
-// owner of the name. An answer with the same key from another run of an agent proves the duplicate. The asking host then
-// stops its copies and ends its membership. A host that is only cut off, or has changed its address, gets no such
-// answer.
+// A machine that is cloned with its data_dir has the identity of the original: its name, key and Raft server. The machine
+// that the mesh already knows keeps running. The second machine cannot join gossip because its name is taken, so it contacts
+// the machine that has the name. If a different agent process answers with the same key, the identity is duplicated, and the
+// second machine stops its copies and ends its membership. A host that is only cut off, or has changed its address, gets no
+// such answer.
 //
 // Gossip can admit both machines, each through a host that has not heard of the other. Then the leader decides: it
 // accepts the machine that reported first, and sends that machine's address to the other.
@@ -35,8 +35,8 @@ import (
 const (
 	// retryEvery is how often a host whose name is taken looks for the machine that uses the name.
 	retryEvery = 2 * time.Second
-	// Heartbeat is how often a stopped clone reports to the original, and RecordNoteTTL is how long the
-	// original shows a note after such a report.
+	// Heartbeat is how often a clone that has given up its identity reports to the original machine. noteTTL is how long the
+	// original shows a warning after such a report.
 	Heartbeat = 30 * time.Second
 	noteTTL   = 3 * Heartbeat
 	// maxWitnesses limits how many other hosts are asked which machine has this host's name.
@@ -48,9 +48,9 @@ var ErrGaveWay = errors.New("another machine works with this host's identity")
 
 // Record is the record that a host stores when it yields its identity to another machine.
 type Record struct {
-	HostID string   `json:"host_id"` // of the identity that it gave up
-	Addr   string   `json:"addr"`    // of this machine
-	Other  string   `json:"other"`   // of the machine that has the identity
+	HostID string   `json:"host_id"` // ID of the host identity that this machine gave up
+	Addr   string   `json:"addr"`    // mesh address of this machine
+	Other  string   `json:"other"`   // mesh address of the machine that keeps the identity
 	Peers  []string `json:"peers"`   // mesh addresses of other hosts
 }
 
@@ -70,7 +70,7 @@ type Guard struct {
 	cfg Config
 
 	twin            cloneSighting
-	acceptedMachine atomic.Value  // string: see SetAcceptedMachine
+	acceptedMachine atomic.Value  // string: IP address of the other machine that the leader accepts as this host, or ""
 	outranked       chan struct{} // cap 1: the leader accepts another machine's reports for this identity
 	givesWay        atomic.Bool
 }
@@ -111,7 +111,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		if peers := g.hostsToAsk(); len(peers) > 0 {
 			d := Record{HostID: g.cfg.Self.ID(), Addr: g.cfg.Self.Addr(), Peers: peers}
 			d.Other = FindOwner(ctx, g.cfg.Links, g.cfg.Self.Life, g.cfg.Self.Name, d, false)
-			if d.Other != "" && len(g.hostsToAsk()) > 0 { // asking takes seconds, in which this machine may have become the holder
+			if d.Other != "" && len(g.hostsToAsk()) > 0 { // check again: the conflict may have ended during the seconds that FindOwner took
 				return g.yieldIdentity(ctx, d)
 			}
 			retry = time.After(retryEvery)
@@ -163,7 +163,7 @@ func FindOwner(ctx context.Context, l *mesh.Links, life, name string, d Record, 
 			return a.Addr
 		}
 		if api.CodeOf(err) == api.CodeNotFound && !isThisMachine(addr, d.Addr) && l.IDAt(ctx, addr) == d.HostID {
-			return addr // its agent predates this route
+			return addr // the agent at addr is too old to serve /v1/duplicate
 		}
 	}
 	return ""
@@ -176,7 +176,7 @@ func isThisMachine(addr, self string) bool {
 	me, selfErr := netip.ParseAddrPort(self)
 	own, listErr := net.InterfaceAddrs()
 	if err != nil || selfErr != nil || listErr != nil {
-		return true // not known to be another
+		return true // nothing proves that addr belongs to another machine
 	}
 	return at.Port() == me.Port() && slices.ContainsFunc(own, func(a net.Addr) bool {
 		n, ok := a.(*net.IPNet)
@@ -202,7 +202,7 @@ func (g *Guard) NoteDuplicate(at string, over bool) {
 
 // ExpireNote clears the host note about a clone that has stopped reporting. The agent calls it periodically.
 func (g *Guard) ExpireNote() {
-	if g.twin.takeExpired() {
+	if g.twin.clearIfExpired() {
 		g.cfg.Notes.Set(health.HostIdentity, "identity", "")
 	}
 }
@@ -223,8 +223,8 @@ func (t *cloneSighting) record(text string) bool {
 	return changed
 }
 
-// takeExpired reports whether the clone has been silent for noteTTL. It returns true only once for each silence.
-func (t *cloneSighting) takeExpired() bool {
+// clearIfExpired reports whether the clone has been silent for noteTTL. It returns true only once for each silence.
+func (t *cloneSighting) clearIfExpired() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.text == "" || time.Since(t.at) < noteTTL {
@@ -241,7 +241,7 @@ func (g *Guard) yieldIdentity(ctx context.Context, d Record) error {
 	g.cfg.Notes.Set(health.HostIdentity, "identity", text)
 	g.cfg.Emit(events.New(events.HostSubject(g.cfg.Self.Name), events.HostSuspect{Reason: text}))
 	if err := g.cfg.EndCopies(ctx); err != nil {
-		return nil // the agent is stopping; the next one finds the same conflict
+		return nil // the agent is stopping, and will find the conflict again after its restart
 	}
 	if err := g.cfg.Save(d); err != nil {
 		return err

@@ -19,10 +19,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// Key is the key that a host enrols with, and the request to sign it.
+// Key holds the private key with which a host joins a mesh, and its certificate signing request.
 type Key struct {
-	Key []byte `json:"key"` // PEM
-	CSR []byte `json:"csr"` // PEM
+	Key []byte `json:"key"` // private key, PEM-encoded
+	CSR []byte `json:"csr"` // certificate signing request, PEM-encoded
 }
 
 // NewKey creates a key for the host called host.
@@ -36,9 +36,10 @@ type Config struct {
 	Host        string // the name to enrol under
 	Key         Key
 	Dialer      mesh.Dialer
-	DefaultPort int // of a seed that names no port
+	DefaultPort int // port to use for a seed address that has none
 
-	// Addrs and Advertise let the seed detect an address that both hosts have; see trust.JoinRequest. They may be zero.
+	// Addrs lists this host's IP addresses, and Advertise is the one that it advertises. With them the seed host detects an
+	// address that both hosts have; see trust.JoinRequest. Both are optional.
 	Addrs     []netip.Addr
 	Advertise netip.Addr
 }
@@ -64,11 +65,11 @@ func Enrol(ctx context.Context, cfg Config, seeds []string, token string) (*trus
 	var failures []error
 	for _, seed := range seeds {
 		resp, err := trust.JoinVia(ctx, cfg.Dialer.Dial, hostaddr.WithPort(seed, cfg.DefaultPort), t, req)
-		if errors.Is(err, context.DeadlineExceeded) { // unwrapped, because mesh.APIError would report a timeout as a lost quorum
+		if errors.Is(err, context.DeadlineExceeded) { // hide the error's type, or mesh.APIError would report the timeout as a lost quorum
 			err = errors.New(err.Error())
 		}
 		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w%s", seed, err, ownSeedHint(seed, req.Addrs, err)))
+			failures = append(failures, fmt.Errorf("%s: %w%s", seed, err, seedIsOwnAddressHint(seed, req.Addrs, err)))
 			var refused *trust.JoinRefused
 			if errors.As(err, &refused) && !refused.Retry || errors.Is(err, trust.ErrOtherMesh) {
 				break
@@ -84,8 +85,8 @@ func Enrol(ctx context.Context, cfg Config, seeds []string, token string) (*trus
 	return nil, nil, fmt.Errorf("join mesh as %s: %w", cfg.Host, errors.Join(failures...))
 }
 
-// ownSeedHint explains a refused connection to a seed that has one of this host's addresses.
-func ownSeedHint(seed string, own []netip.Addr, err error) string {
+// seedIsOwnAddressHint explains a refused connection to a seed that has one of this host's addresses.
+func seedIsOwnAddressHint(seed string, own []netip.Addr, err error) string {
 	at, bad := netip.ParseAddrPort(hostaddr.WithPort(seed, 0))
 	if bad != nil || !errors.Is(err, syscall.ECONNREFUSED) || !slices.Contains(own, at.Addr()) {
 		return ""

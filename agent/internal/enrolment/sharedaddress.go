@@ -20,17 +20,17 @@ import (
 // joinAddresses holds the addresses of a seed and a joining host, as the seed sees them.
 type joinAddresses struct {
 	seed       string
-	advertised netip.Addr   // by the seed
+	advertised netip.Addr   // the address that the seed advertises
 	shared     []netip.Addr // the addresses that both machines have
-	via, from  netip.Addr   // the seed's end of the connection, and the joining host's
+	via, from  netip.Addr   // the ends of the join connection: via is the seed's, from is the joining host's
 }
 
-// check returns an error if the two hosts would not reach each other. If the seed is free to change its address, and
-// switching to via solves the problem, check returns move instead.
+// check returns an error if either host advertises an address that both have, because they could not reach each other. If
+// the seed may change its address (free) and advertising m.via solves the problem, check returns move = true and no error.
 func (m joinAddresses) check(req trust.JoinRequest, free bool) (move bool, err error) {
 	switch {
 	case slices.Contains(m.shared, req.Advertise):
-		return false, m.refuse(req.Host, m.seed, req.Advertise, m.from, slices.Contains(req.Addrs, m.from))
+		return false, m.sharedAddressError(req.Host, m.seed, req.Advertise, m.from, slices.Contains(req.Addrs, m.from))
 	case !slices.Contains(m.shared, m.advertised):
 		return false, nil
 	}
@@ -38,10 +38,10 @@ func (m joinAddresses) check(req trust.JoinRequest, free bool) (move bool, err e
 	if free && usable {
 		return true, nil
 	}
-	return false, m.refuse(m.seed, req.Host, m.advertised, m.via, usable)
+	return false, m.sharedAddressError(m.seed, req.Host, m.advertised, m.via, usable)
 }
 
-func (joinAddresses) refuse(host, other string, advertised, better netip.Addr, usable bool) error {
+func (joinAddresses) sharedAddressError(host, other string, advertised, better netip.Addr, usable bool) error {
 	remedy := "connect both to a network in which each has an address of its own, set advertise to those addresses and restart the agents"
 	if usable {
 		remedy = fmt.Sprintf("on %s, set advertise = \"%s\" in agent.hcl and restart the agent", host, better)
@@ -56,7 +56,7 @@ func (p *Port) admit(ctx context.Context, conn net.Conn, req trust.JoinRequest) 
 		return p.forward(ctx, req)
 	}
 
-	found, _ := hostaddr.Interfaces() // without addresses nothing is shared
+	found, _ := hostaddr.Interfaces() // on an error the list is empty, so no address counts as shared
 	own := hostaddr.WithMinRank(found, hostaddr.RankNone)
 	m := joinAddresses{seed: p.cfg.Self.Name, via: ipOf(conn.LocalAddr().String()), from: ipOf(conn.RemoteAddr().String())}
 	if slices.Contains(own, m.from) { // two agents on one machine, or a tunnel
@@ -79,7 +79,7 @@ func (p *Port) admit(ctx context.Context, conn net.Conn, req trust.JoinRequest) 
 		network, _ := hostaddr.NetworkOf(found, m.via)
 		err = p.cfg.SwitchAddress(ctx, m.via, network)
 	}
-	for i, seed := range resp.Seeds { // gossip may still list this host where it was
+	for i, seed := range resp.Seeds { // gossip may still list this host under its old address
 		if slices.Contains(m.shared, ipOf(seed)) {
 			resp.Seeds[i] = hostaddr.WithPort(p.cfg.Self.IP(), p.cfg.GossipPort)
 		}

@@ -95,7 +95,7 @@ func Interfaces() ([]Interface, error) {
 		return nil, err
 	}
 
-	outward := RouteSource(netip.AddrFrom4([4]byte{192, 0, 2, 1})) // TEST-NET-1
+	outward := RouteSource(netip.AddrFrom4([4]byte{192, 0, 2, 1})) // a reserved address (TEST-NET-1), to look up the default route
 	var out []Interface
 	for _, dev := range all {
 		if dev.Flags&net.FlagUp == 0 || dev.Name == resolver.LinkName || strings.HasPrefix(dev.Name, netns.LinkPrefix) { // links of the agent itself
@@ -175,9 +175,9 @@ func WithMinRank(found []Interface, rank int) (out []netip.Addr) {
 	return out
 }
 
-// MeshNetwork returns the network in which to advertise an address, given the source addresses of the routes to the
-// members. It returns zero if the best-ranked address is one of them, or if only the default route or a bridge leads to
-// the members.
+// MeshNetwork returns the network from which this host should choose its advertised address. sources are the local addresses
+// that it uses to reach the mesh's members. The result is zero (no preference) if the best-ranked address is among sources,
+// or if only the default route or a bridge leads to the members.
 func MeshNetwork(found []Interface, sources []net.IP) netip.Prefix {
 	if best, _ := Best(found); slices.ContainsFunc(sources, best.Equal) {
 		return netip.Prefix{}

@@ -30,7 +30,8 @@ func (m *Manager) Wake() {
 	wakeup.Send(m.kick)
 }
 
-// CleanupState reports whether the files are removed for the assignments at index, and names any that remain.
+// CleanupState reports whether this host has removed the files of its copies, as ordered by the assignments with the given
+// index. left describes the files that could not be removed.
 func (m *Manager) CleanupState(index uint64) (done bool, left string) {
 	l := m.last.Load()
 	if l == nil || l.index != index {
@@ -39,13 +40,13 @@ func (m *Manager) CleanupState(index uint64) (done bool, left string) {
 	return l.left == "", l.left
 }
 
-// Run carries out the removal of this host (ganglion remove), until ctx ends. Once the copies have stopped, it moves
-// their files aside through package removed, and reports that to the leader. Once the host is off the roster, it
-// forgets the mesh. It acts only on stored assignments, so it resumes after a restart or downtime.
+// Run carries out the removal of this host (ganglion remove), until ctx ends. Once the copies have stopped, it sets their
+// files aside (see the "removed" package) and reports that to the leader. Once the mesh no longer lists the host, Run ends
+// its membership. It acts only on stored assignments, so it resumes after a restart or downtime.
 func (m *Manager) Run(ctx context.Context) error {
 	for {
 		moved := m.cfg.Copies.Changed()
-		pending := m.advance(ctx)
+		pending := m.advanceDecommission(ctx)
 		var retry <-chan time.Time
 		if pending {
 			retry = time.After(cleanupRetryDelay)
@@ -62,8 +63,8 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 }
 
-// advance advances the decommission, and reports whether work remains.
-func (m *Manager) advance(ctx context.Context) (pending bool) {
+// advanceDecommission takes the next possible steps in removing this host from the mesh, and reports whether work remains.
+func (m *Manager) advanceDecommission(ctx context.Context) (pending bool) {
 	assigned := m.cfg.Assignments.Current()
 	if !assigned.Removing && assigned.Gone == nil {
 		return false
@@ -76,7 +77,7 @@ func (m *Manager) advance(ctx context.Context) (pending bool) {
 		return false
 	}
 
-	// Remove the files once for each index, and retry while any remain.
+	// Remove the files once for each new version of the assignments, and retry while any remain.
 	if done, _ := m.CleanupState(assigned.Index); !done {
 		now := &cleanupResult{index: assigned.Index}
 		if err := m.removeCopyFiles(ctx); err != nil {
@@ -118,7 +119,7 @@ func copiesIn(dir string) ([]workload.CopyID, error) {
 	}
 	var ids []workload.CopyID
 	for _, app := range apps {
-		if app.Type() == fs.ModeNamedPipe { // the collector's
+		if app.Type() == fs.ModeNamedPipe { // a pipe of the log collector, not an app directory
 			continue
 		}
 		copies, err := os.ReadDir(filepath.Join(dir, app.Name()))
@@ -167,7 +168,7 @@ func emptyDir(dir string) error {
 // have stopped.
 func (m *Manager) forgetMesh(ctx context.Context) {
 	m.cfg.Logger.Warn("this host has left the mesh and removes its identity", "why", describeRevocation(*m.cfg.Assignments.Current().Gone))
-	if err := m.cfg.Mesh.Raft.GiveWay(ctx, topology.Recoveries(m.cfg.Assignments.Current().Index)); err != nil { // it saves the log
+	if err := m.cfg.Mesh.Raft.GiveWay(ctx, topology.Recoveries(m.cfg.Assignments.Current().Index)); err != nil { // GiveWay saves the superseded Raft log
 		m.cfg.Logger.Warn("end superseded raft server", "error", err)
 	}
 	if err := m.cfg.Mesh.Pool.Leave(ctx); err != nil {

@@ -26,7 +26,7 @@ func (m *Manager) Leave(ctx context.Context) error {
 	if err == nil && !last {
 		err = m.drainAndRetire(ctx)
 	}
-	if api.CodeOf(err) == api.CodeRemoved { // it is off the roster already
+	if api.CodeOf(err) == api.CodeRemoved { // the mesh has already removed this host
 		err = m.EndCopies(ctx)
 	}
 	if api.CodeOf(err) == api.CodeNoLeader {
@@ -71,7 +71,7 @@ func (m *Manager) leaveGossipAndEnd(ctx context.Context) {
 // would not supervise them.
 func (m *Manager) EndCopies(ctx context.Context) error {
 	none := m.cfg.Assignments.Current()
-	// newer than the assignments of any running copy
+	// Empty the assignments. The highest index makes them newer than those of any running copy.
 	none.Assignments, none.OneOffs, none.Proofs, none.Loads, none.Leases, none.Index = nil, nil, nil, nil, nil, math.MaxUint64
 	m.cfg.Copies.Set(none)
 	for {
@@ -91,7 +91,7 @@ func (m *Manager) isLastHost(ctx context.Context) (bool, error) {
 	if err == nil && len(hosts) == 0 {
 		err = api.Errorf(api.CodeRejected, "leave: mesh %s is still being founded; try again in a moment", m.cfg.Mesh.Self.MeshName())
 	}
-	if m.cfg.Mesh.Self.Worker() { // it sees only itself
+	if m.cfg.Mesh.Self.Worker() { // a worker's host list contains only itself
 		return false, err
 	}
 	if len(hosts) > 1 && !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name != m.cfg.Mesh.Self.Name && !h.Worker }) {
@@ -106,13 +106,13 @@ func (m *Manager) drainAndRetire(ctx context.Context) error {
 	base := "/v1/hosts/" + m.cfg.Mesh.Self.Name
 	err := me.Post(ctx, base+"/drain", nil, api.DrainRequest{Stop: true}, nil) // copies that cannot move are stopped
 	if api.CodeOf(err) == api.CodeRejected {
-		err = me.Post(ctx, base+"/drain", nil, nil, nil) // some voter is of an earlier release
+		err = me.Post(ctx, base+"/drain", nil, nil, nil) // retry without Stop, which a voter of an earlier release does not support
 	}
 	if err != nil {
 		return err
 	}
 
-	for m.hasWork() {
+	for m.isDrainPending() {
 		if !sleep.For(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("leave: host %s is not empty after %s: some copies have no other host (ganglion status); it is still draining", m.cfg.Mesh.Self.Name, leaveTimeout)
 		}
@@ -121,12 +121,12 @@ func (m *Manager) drainAndRetire(ctx context.Context) error {
 	// The leader rejects the retirement until it is safe. Keep asking for as long as a leader answers.
 	answered := time.Now()
 	for {
-		err := m.askRetire(ctx)
+		err := m.requestRetirement(ctx)
 		switch {
 		case err == nil:
 			return nil
 		case api.CodeOf(err) == api.CodeRejected:
-			answered = time.Now() // not yet
+			answered = time.Now() // a leader has answered, but retiring this host is not safe yet
 		case api.CodeOf(err) != api.CodeNoLeader:
 			return err
 		case time.Since(answered) > mesh.LeaderTimeout:
@@ -138,9 +138,9 @@ func (m *Manager) drainAndRetire(ctx context.Context) error {
 	}
 }
 
-// askRetire asks the leader to take this host off the roster. It asks directly, because a forwarded request would not
+// requestRetirement asks the leader to take this host off the roster. It asks directly, because a forwarded request would not
 // carry this host's certificate. Asking twice is harmless.
-func (m *Manager) askRetire(ctx context.Context) error {
+func (m *Manager) requestRetirement(ctx context.Context) error {
 	addrs := m.cfg.Mesh.Router.LeaderAddrs()
 	if m.cfg.Leading() {
 		addrs = []string{m.cfg.Mesh.Self.Addr()}
@@ -158,8 +158,8 @@ func (m *Manager) askRetire(ctx context.Context) error {
 	return api.Errorf(api.CodeNoLeader, "retire host %s: no leader answers", m.cfg.Mesh.Self.Name)
 }
 
-// hasWork reports whether the drain has not begun yet, or copies are still placed or running here.
-func (m *Manager) hasWork() bool {
+// isDrainPending reports whether the drain has not begun yet, or copies are still placed or running here.
+func (m *Manager) isDrainPending() bool {
 	assigned := m.cfg.Assignments.Current()
 	return assigned.Drain == topology.DrainNone || len(assigned.Assignments) > 0 || len(m.cfg.Copies.Reports()) > 0
 }

@@ -23,7 +23,7 @@ type Config struct {
 	Copies      *copies.Manager
 	Ingress     *ingress.Keeper
 	Data        *data.Keeper
-	AppDirs     []string        // hold the directories of copies, as <app>/<n>
+	AppDirs     []string        // parent directories of the copies' directories, which are named <app>/<n>
 	OutputDir   string          // holds the output of copies, as <app>/<n>
 	Leading     func() bool     // reports whether this host is the leader
 	NoLeader    func() error    // returns the error that explains why no leader answers

@@ -48,7 +48,7 @@ type Loader struct {
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
-	running  uint64 // the id of a load
+	running  uint64 // ID of the load order that was started last
 	cancel   context.CancelFunc
 }
 
@@ -57,7 +57,7 @@ func New(cfg Config) *Loader {
 	return &Loader{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
-// Set replaces the assignments, and cancels the running load if they no longer order it.
+// Set replaces this host's assignments. If a dump is being loaded and s no longer lists that load order, Set cancels it.
 func (l *Loader) Set(s topology.HostAssignments) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +87,8 @@ func (l *Loader) Run(ctx context.Context) error {
 	return nil
 }
 
-// nextLoad returns the assignments, and a context that is cancelled when they no longer order their first load.
+// nextLoad returns the current assignments, and a context for the first load order in them. The context is cancelled when
+// that order is withdrawn, and is nil if there is no order.
 func (l *Loader) nextLoad(ctx context.Context) (loadCtx context.Context, s topology.HostAssignments) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

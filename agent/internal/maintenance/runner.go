@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Step is this host's way to carry out a maintenance step, or its reason to refuse the step.
+// Step describes how this host carries out one maintenance step (a reboot or an upgrade), or why it refuses to.
 type Step struct {
 	// Do returns nil once the step is under way. An error fails the whole maintenance.
 	Do func(context.Context, topology.MaintenanceOrder) error
@@ -39,7 +39,7 @@ type Config struct {
 // that a leader has confirmed to this run of the agent: a stored order may have been cancelled.
 type Runner struct {
 	cfg    Config
-	kick   chan struct{} // cap 1: confirmed assignments have an order
+	kick   chan struct{} // capacity 1; signals that the leader has confirmed a maintenance order
 	failed atomic.Pointer[failedOrder]
 }
 
@@ -54,8 +54,8 @@ func New(cfg Config) *Runner { return &Runner{cfg: cfg, kick: make(chan struct{}
 // BootID returns the id of this host's current boot.
 func (r *Runner) BootID() string { return r.cfg.BootID }
 
-// AssignmentsConfirmed wakes the Runner if the assignments, which the mesh has just confirmed, have an order. It
-// never blocks.
+// AssignmentsConfirmed is called when the mesh has confirmed that this host's assignments are current. It wakes the Runner
+// if they contain a maintenance order. It never blocks.
 func (r *Runner) AssignmentsConfirmed() {
 	if r.cfg.Assignments.Current().Maintenance != nil {
 		wakeup.Send(r.kick)

@@ -22,7 +22,7 @@ const upgradePoll = 250 * time.Millisecond
 type UpgraderConfig struct {
 	Host        upgrade.Host
 	Format      string // deb or rpm, as ganglion was installed; empty if neither
-	Version     string // of the running agent
+	Version     string // version of the running agent
 	Socket      string // the agent's local socket
 	Assignments mesh.Assignments
 	Packages    *packages.Keeper // fetches the release package
@@ -39,8 +39,8 @@ type Upgrader struct {
 // NewUpgrader returns an Upgrader.
 func NewUpgrader(cfg UpgraderConfig) *Upgrader { return &Upgrader{cfg: cfg} }
 
-// recordOf returns the record of an order, if its upgrade has begun here.
-func (u *Upgrader) recordOf(order *topology.MaintenanceOrder) (upgrade.Record, bool) {
+// upgradeRecordFor returns the stored progress of the upgrade that order asks for, and whether that upgrade has begun on this host.
+func (u *Upgrader) upgradeRecordFor(order *topology.MaintenanceOrder) (upgrade.Record, bool) {
 	if order == nil || order.Step != topology.StepUpgrade {
 		return upgrade.Record{}, false
 	}
@@ -51,7 +51,7 @@ func (u *Upgrader) recordOf(order *topology.MaintenanceOrder) (upgrade.Record, b
 // reportedVersion returns the version that this host reports during a maintenance. The new version counts only once the upgrade
 // guard has accepted the new agent, so that the leader does not proceed while the host may still roll back.
 func (u *Upgrader) reportedVersion(order *topology.MaintenanceOrder) string {
-	switch r, ok := u.recordOf(order); {
+	switch r, ok := u.upgradeRecordFor(order); {
 	case !ok:
 		return u.cfg.Version
 	case r.Phase == upgrade.Done:
@@ -63,14 +63,14 @@ func (u *Upgrader) reportedVersion(order *topology.MaintenanceOrder) string {
 
 // Upgrade begins or resumes the upgrade, and waits for its outcome. The upgrade may end this agent first.
 func (u *Upgrader) Upgrade(ctx context.Context, order topology.MaintenanceOrder) (err error) {
-	switch r, ok := u.recordOf(&order); {
+	switch r, ok := u.upgradeRecordFor(&order); {
 	case !ok:
 		err = u.begin(ctx, order)
 	case r.Phase == upgrade.Prepared:
 		err = u.cfg.Host.Resume(ctx)
 	}
 	for ; err == nil && ctx.Err() == nil; sleep.For(ctx, upgradePoll) {
-		switch r, ok := u.recordOf(&order); {
+		switch r, ok := u.upgradeRecordFor(&order); {
 		case !ok:
 			return errors.New("the record of the upgrade cannot be read: see journalctl -u ganglion.upgrade")
 		case r.Phase == upgrade.Failed:

@@ -51,8 +51,9 @@ func inRuntimeDir(path string) bool {
 	return path == "/tmp" || strings.HasPrefix(path+"/", "/run/")
 }
 
-// missingMountPoint returns a path at which an app without an image has a volume, a file or a mount, and which does not
-// exist in the read-only directories that a scratch copy gets from this host. It returns "" if there is none.
+// missingMountPoint returns a mount point that the app needs (for a volume, a file or a mount) but that this host lacks, or
+// "". It applies only to apps without an image: their test copy gets this host's directories read-only, so the path cannot
+// be created there.
 func missingMountPoint(app intent.App) string {
 	if app.Run.Image != "" {
 		return ""

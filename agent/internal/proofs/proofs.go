@@ -34,7 +34,8 @@ type Config struct {
 	// AppDirs contain the directories of copies, as <app>/<n>. CopyDir returns the directory of one copy.
 	AppDirs []string
 	CopyDir func(workload.CopyID) string
-	// ImageDir is the Prover's own directory, for the host image of a scratch copy. It is created when it is needed.
+	// ImageDir is where the Prover builds a root file system from this host's directories, to test an app that has no image.
+	// The Prover owns the directory and creates it when needed.
 	ImageDir string
 
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
@@ -55,7 +56,7 @@ type Prover struct {
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
-	running  uint64 // the id of a proof
+	running  uint64 // ID of the proof (restore test) that was started last
 	cancel   context.CancelFunc
 }
 
@@ -78,7 +79,7 @@ func (p *Prover) Set(s topology.HostAssignments) {
 // Run runs the assigned proofs (restore tests of backups) until ctx ends. An interrupted proof is started again when the
 // agent next runs.
 func (p *Prover) Run(ctx context.Context) error {
-	p.removeLeftovers()
+	p.removeScratchFiles()
 	for ctx.Err() == nil {
 		if proofCtx, s, found := p.nextProof(ctx); found {
 			p.proveAndReport(proofCtx, s)
@@ -109,7 +110,7 @@ func (p *Prover) nextProof(ctx context.Context) (proofCtx context.Context, s top
 func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments) {
 	o := s.Proofs[0]
 	result, err := p.prove(ctx, s, o)
-	if p.removeLeftovers(); err != nil {
+	if p.removeScratchFiles(); err != nil {
 		result.Why = err.Error()
 	}
 
@@ -121,8 +122,8 @@ func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments)
 	}
 }
 
-// removeLeftovers deletes the files of all scratch copies. They are not kept, because the backup has them.
-func (p *Prover) removeLeftovers() {
+// removeScratchFiles deletes the files of all scratch copies. They are not kept, because the backup has them.
+func (p *Prover) removeScratchFiles() {
 	err := transfer.Remove(p.cfg.ImageDir)
 	for _, apps := range p.cfg.AppDirs {
 		dirs, _ := filepath.Glob(filepath.Join(apps, "*", "[0-9]*")) // the pattern is valid

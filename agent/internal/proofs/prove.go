@@ -29,7 +29,7 @@ const (
 	// spaceReserve is the free disk space that a proof leaves to the running copies.
 	spaceReserve    = 256 << 20
 	spaceCheckEvery = 100 * time.Millisecond
-	// proofTimeout bounds a whole proof, so that a load of a dump that hangs is ended.
+	// proofTimeout bounds a whole proof (restore test), in case loading a dump hangs.
 	proofTimeout = 24 * time.Hour
 )
 
@@ -46,7 +46,7 @@ func (p *Prover) prove(ctx context.Context, s topology.HostAssignments, o topolo
 	if err := p.cfg.AwaitNoScratch(ctx, id); err != nil {
 		return result, err
 	}
-	p.removeLeftovers() // an earlier scratch copy may have written after the last removal
+	p.removeScratchFiles() // an earlier scratch copy may have written after the last removal
 	dir := p.cfg.CopyDir(id)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o711), os.Mkdir(dir, 0o700)); err != nil {
 		return result, err
@@ -162,7 +162,7 @@ func prepareRestoredFiles(dir string, backup restic.Snapshot, o topology.ProofOr
 }
 
 func hasFile(dir string) (found bool) {
-	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // a missing volume has none
+	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // a missing volume directory counts as having no files
 		if found = err == nil && !e.IsDir(); found {
 			return fs.SkipAll
 		}

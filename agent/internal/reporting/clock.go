@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// checkClock sets a host note if this host's clock differs from the mesh's. A leader of the
-// first release sends 0, which sets no note.
+// checkClock sets a warning on this host if its clock differs from meshMS, the mesh's time in Unix milliseconds. A leader of
+// the first release sends 0, which causes no warning.
 func (r *Reporter) checkClock(meshMS int64) {
 	behind := time.Duration(0)
 	if meshMS != 0 {
@@ -18,11 +18,11 @@ func (r *Reporter) checkClock(meshMS int64) {
 		return // the current note, if any, still holds
 	}
 	r.clockLag = behind
-	r.cfg.Notes.Set(health.HostClock, "clock", clockNote(behind, r.cfg.ClockTolerance))
+	r.cfg.Notes.Set(health.HostClock, "clock", clockSkewWarning(behind, r.cfg.ClockTolerance))
 }
 
-// clockNote describes the error of a host's clock. It is empty within the tolerance.
-func clockNote(behind, tolerance time.Duration) string {
+// clockSkewWarning describes the error of a host's clock. It is empty within the tolerance.
+func clockSkewWarning(behind, tolerance time.Duration) string {
 	which := "behind"
 	if behind < 0 {
 		which = "ahead of"

@@ -38,7 +38,7 @@ func TestClockNote(t *testing.T) {
 		if want != "" {
 			want = "the clock of this host is " + want + " the clocks of the others: set it (timedatectl set-ntp true)"
 		}
-		if got := clockNote(behind, leader.ClockTolerance); got != want {
+		if got := clockSkewWarning(behind, leader.ClockTolerance); got != want {
 			t.Errorf("%s: %q, want %q", behind, got, want)
 		}
 	}

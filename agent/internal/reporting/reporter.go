@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// reportCoalesce batches changes that arrive together. In a large mesh a host waits
-	// coalescePerHost for each host, so that a crash loop on all of them cannot flood the leader.
+	// reportCoalesce is how long a host waits after a change, so that one report covers a burst of changes. In a large mesh
+	// the wait grows to coalescePerHost times the number of hosts, so that a crash loop on all hosts cannot flood the
+	// leader.
 	reportCoalesce  = 15 * time.Millisecond
 	coalescePerHost = 100 * time.Microsecond
 	// spreadPerHost, times the number of hosts, is the period over which all hosts spread their reports to a new leader,
@@ -50,7 +51,7 @@ type Config struct {
 	Survey func() (rep api.Report, delivered func())
 	// OnAck is called with each answer of the leader.
 	OnAck func(api.ReportAck)
-	// OnNewLeader is called when gossip names a later leader.
+	// OnNewLeader is called when gossip announces a leader with a higher Raft term.
 	OnNewLeader func()
 }
 
@@ -64,7 +65,7 @@ type Reporter struct {
 	lastAccepted       acceptedReport
 	term               uint64        // the Raft term of the leader that gossip named last
 	leaderLacksFreezes bool          // the leader lacks freeze records that this host has
-	clockLag           time.Duration // the lag of this host's clock when it was last noted
+	clockLag           time.Duration // how far this host's clock was behind the mesh's when the warning was last updated
 }
 
 // acceptedReport is the last report that the leader has accepted, as the leader stores it. The zero value means none.
@@ -218,7 +219,7 @@ func (r *Reporter) post(ctx context.Context, rep acceptedReport) (ack api.Report
 		changes := rep.ChangesSince(base.Report, rep.createdAt.Sub(base.createdAt))
 		err = client.Post(ctx, "/v1/report/changes", nil, changes, &ack)
 		if err == nil {
-			rep.Report = base.With(changes) // with the ages that the leader estimates
+			rep.Report = base.With(changes) // keep the report as the leader rebuilds it, including its estimated ages
 			r.lastAccepted = rep
 		}
 		if code := api.CodeOf(err); err == nil || code != api.CodeRejected && code != api.CodeNotFound {
