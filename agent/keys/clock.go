@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// clockTolerance is how far the time on most hosts may differ from the mesh's time and still be adopted at once.
+	// clockTolerance is the largest difference between the mesh's time and the majority of the hosts' clocks that is
+	// corrected at once. A larger one must last for clockChangeDelay.
 	clockTolerance = time.Minute
 	// clockChangeDelay is how long most hosts must show a different time before the mesh adopts it. A new leader knows
 	// only its own clock until hosts have reported theirs.
@@ -21,7 +22,7 @@ type meshClock struct {
 	id *trust.Identity
 
 	mu           sync.Mutex
-	differsSince time.Time // since when most hosts have had another time; zero: they have not
+	differsSince time.Time // when the majority's time began to differ from this clock; zero while they agree
 }
 
 // followLeader adopts the leader's time.
@@ -49,9 +50,9 @@ func (c *meshClock) observeMajority(t time.Time) {
 	c.id.SetTime(t)
 }
 
-// shouldAdoptTime reports whether a host with the time own should adopt a voter's time. A voter that is in contact with
-// the leader (fresh) has the mesh's time. Otherwise the host adopts the time only if that makes the voter's certificate,
-// valid until expires, acceptable, so that the two can elect a leader.
+// shouldAdoptTime reports whether a host should replace its own time with voterTime. It always should if the voter is in
+// contact with the leader (fresh), because that voter has the mesh's time. Otherwise it should only if the voter's
+// certificate has expired by the host's time but not by the voter's, so that the two can connect and elect a leader.
 func shouldAdoptTime(own, voterTime, expires time.Time, fresh bool) bool {
 	return fresh || own.After(expires) && !voterTime.After(expires)
 }

@@ -16,9 +16,9 @@ const (
 	contactsFile   = "contacts.json"
 	contactsFormat = 1
 
-	maxVoters   = 8  // addresses of voters in an answer
-	maxContacts = 24 // addresses that are stored
-	maxAsked    = 12 // hosts that are asked in one round, divided by the slowdown
+	maxVoters   = 8  // maximum number of voter addresses in an answer
+	maxContacts = 24 // maximum number of addresses stored in contactsFile
+	maxAsked    = 12 // maximum number of hosts asked in one round; an overloaded agent asks fewer
 )
 
 // contacts remembers the mesh addresses of other hosts, because a host that has missed a rotation of the gossip key
@@ -56,7 +56,7 @@ func (c *contacts) save() {
 	if err == nil {
 		err = durable.Replace(filepath.Join(c.dir, contactsFile), b, 0o600)
 	}
-	if err != nil { // a full disk has a note of its own
+	if err != nil { // only a debug line, because a full disk is reported separately
 		c.log.Debug("store the addresses of other hosts", "error", err)
 		return
 	}
@@ -73,9 +73,9 @@ func voterAddrs(m mesh.Membership) (addrs []string) {
 	return addrs
 }
 
-// askOrder returns the addresses to ask in one round: live voters, then all other hosts that this one knows of. Each
+// addrsToAsk returns the addresses to ask in one round: live voters, then all other hosts that this one knows of. Each
 // group is in random order, so that the hosts of a mesh spread over the voters.
-func (c *contacts) askOrder() *addrQueue {
+func (c *contacts) addrsToAsk() *addrQueue {
 	others := slices.Concat(c.stored, c.seeds)
 	if node := c.mesh.Raft.Node(); node != nil {
 		for _, p := range node.Status().Peers {

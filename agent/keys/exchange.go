@@ -30,22 +30,22 @@ type keysRequest struct {
 type keysAnswer struct {
 	Voters []string `json:"voters,omitempty"` // mesh addresses to ask next
 
-	Now   int64 `json:"now,omitempty"`   // in Unix milliseconds, see meshClock
+	Now   int64 `json:"now,omitempty"`   // the sender's mesh time (see meshClock), in Unix milliseconds
 	Fresh bool  `json:"fresh,omitempty"` // the sender is in contact with the leader
 	Leads bool  `json:"leads,omitempty"` // the sender is the leader
 
-	Recoveries uint64 `json:"recoveries,omitempty"` // of the sender's log, see topology.Recoveries
+	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.Recoveries
 
-	GossipAddr string `json:"gossip_addr,omitempty"` // of a sender that is Fresh
+	GossipAddr string `json:"gossip_addr,omitempty"` // the sender's gossip address; set only if Fresh is true
 
-	Cert    []byte                    `json:"cert,omitempty"` // PEM
+	Cert    []byte                    `json:"cert,omitempty"` // the renewed certificate, PEM-encoded
 	Gossip  *trust.GossipKeys         `json:"gossip,omitempty"`
 	Gone    *topology.HostAssignments `json:"gone,omitempty"` // the final assignments of a removed host
 	Refused string                    `json:"refused,omitempty"`
 }
 
-// askHost requests keys from the host at addr, and may set this host's mesh time from the answer.
-func (k *Keeper) askHost(ctx context.Context, addr string) (keysAnswer, error) {
+// requestKeysFrom requests keys from the host at addr, and may set this host's mesh time from the answer.
+func (k *Keeper) requestKeysFrom(ctx context.Context, addr string) (keysAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, k.cfg.Mesh.Pace.Stretch(exchangeTimeout))
 	defer cancel()
 	raw, err := k.cfg.Mesh.Links.Dial(ctx, addr, trust.ALPNKeys)
@@ -108,7 +108,7 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 		return a
 	}
 
-	leads := s.leading() // before the state is read, so that a leader's state is current
+	leads := s.leading() // check this before reading the state, so that a leader's state is up to date
 	st, state, now, hostID := node.Status(), node.State(), id.Now(), mesh.CertID(cert)
 	a.Now, a.Recoveries = now.UnixMilli(), topology.Recoveries(st.LogEnd)
 	if gone, ok := state.Farewell(hostID); ok {
@@ -139,9 +139,10 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 
 const refusedRemoved = "this host was removed from the mesh"
 
-// gossipKeysFor returns the gossip keys that a Raft server may give to a host which it does not know as removed, or nil.
-// The server's list of removed hosts must be as new as the keys, so that it has every removal from before their
-// rotation. A server that has restarted without a leader has only its own keys and assignments.
+// gossipKeysFor returns the gossip keys that this Raft server may give to a host that is not known to be removed, or nil.
+// The server hands out keys only if its list of removed hosts is at least as new as the keys, so that a host removed before
+// a rotation never gets the new key. The keys normally come from the Raft state. After a restart without a leader, the
+// server has only its own keys (own) and its stored assignments (held).
 func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.GossipKeys, held topology.HostAssignments) *trust.GossipKeys {
 	t := state.Trust()
 	switch {
@@ -153,9 +154,9 @@ func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.Gossip
 	return nil
 }
 
-// signOwn renews this host's own certificate if it has a Raft server but reaches no leader. If all voters were off until
+// renewOwnCertificate renews this host's own certificate if it has a Raft server but reaches no leader. If all voters were off until
 // their certificates expired, they can elect a leader only after that.
-func (s *issuer) signOwn() (a keysAnswer) {
+func (s *issuer) renewOwnCertificate() (a keysAnswer) {
 	if node := s.mesh.Raft.Node(); node != nil && mesh.InQuorum(node.Status()) {
 		a.Cert, a.Refused = s.sign(s.mesh.Self.Identity.Certificate())
 	}

@@ -49,15 +49,15 @@ type Config struct {
 	Assignments mesh.Assignments
 	Notes       *mesh.Notes
 	Ring        *gossip.Keyring
-	Invite      chan<- netip.AddrPort // see gossip.Config.Invitations
+	Invite      chan<- netip.AddrPort // receives the gossip address of a voter to join; see gossip.Config.Invitations
 
-	Dir   string        // of the identity
+	Dir   string        // directory that stores this host's identity
 	Seeds []string      // configured mesh addresses
-	Life  time.Duration // of the certificates that this host signs
-	Now   time.Time     // by this host's wall clock
+	Life  time.Duration // validity period of the certificates that this host signs
+	Now   time.Time     // initial value of the mesh time, from this host's wall clock
 
 	Leading  func() bool                          // whether this host leads and has applied all earlier entries
-	Farewell func(topology.HostAssignments) error // accepts the final assignments of this host
+	Farewell func(topology.HostAssignments) error // called with this host's final assignments when the mesh has removed it
 	Changed  func()                               // called when Report would return something new
 	Emit     func(events.Draft)
 	Logger   *slog.Logger
@@ -70,7 +70,7 @@ type Keeper struct {
 	id         *trust.Identity
 	issuer     *issuer
 	clock      meshClock
-	wake       chan struct{}          // cap 1
+	wake       chan struct{}          // capacity 1; signals Run to check the certificate and the gossip keys again
 	leaderStep atomic.Pointer[uint64] // the rotation step of the gossip keys in the leader's last answer
 
 	// The rest belongs to Run's goroutine.
@@ -94,7 +94,7 @@ func New(cfg Config) *Keeper {
 // Wake makes the Keeper check the assignments again. It never blocks.
 func (k *Keeper) Wake() { wakeup.Send(k.wake) }
 
-// Report returns this host's part of a report.
+// Report returns the state of the gossip keys and the certificate, for this host's report to the leader.
 func (k *Keeper) Report() *api.KeysReport {
 	return &api.KeysReport{GossipStep: k.id.GossipKeys().Step, CertificateEnds: k.id.Expires().Unix()}
 }
@@ -115,20 +115,20 @@ func (k *Keeper) Acknowledged(ack api.ReportAck) {
 // Run keeps the certificate and the gossip keys current until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	k.contacts.load()
-	last, rounds := k.reasonsToAsk(), 0
-	next := time.Now().Add(k.firstPause(last, true)) // of a round
+	last, rounds := k.reasonsToRequestKeys(), 0
+	next := time.Now().Add(k.firstRequestDelay(last, true)) // when the next round of requests is due
 	for {
-		now := k.reasonsToAsk()
+		now := k.reasonsToRequestKeys()
 		switch {
 		case now != last:
-			last, next, rounds = now, time.Now().Add(k.firstPause(now, false)), 0
+			last, next, rounds = now, time.Now().Add(k.firstRequestDelay(now, false)), 0
 			continue
-		case now == askReasons{}:
+		case now == keyRequestReasons{}:
 			next = time.Now().Add(min(trust.Due(k.id.Certificate()).Sub(k.id.Now()), checkInterval))
 			k.failure = nil
 			k.contacts.save()
 		case !time.Now().Before(next):
-			k.askRound(ctx)
+			k.requestKeysFromVoters(ctx)
 			next, rounds = time.Now().Add(k.retryPause(rounds)), rounds+1
 			k.Wake()
 		}
@@ -144,14 +144,14 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// askReasons holds the reasons to ask other hosts for keys. The zero value means that there is none.
-type askReasons struct {
-	outdated bool // the certificate is due, or the mesh has other gossip keys
+// keyRequestReasons holds the reasons to ask other hosts for keys. The zero value means that there is none.
+type keyRequestReasons struct {
+	outdated bool // the certificate is due for renewal, or the mesh uses different gossip keys
 	noLeader bool // no leader gets this host's reports, perhaps because its certificate or keys are outdated
 }
 
-func (k *Keeper) reasonsToAsk() askReasons {
-	return askReasons{outdated: k.isRenewalDue() || k.hasStaleGossipKeys(), noLeader: !k.cfg.Mesh.Router.Contact.Holds()}
+func (k *Keeper) reasonsToRequestKeys() keyRequestReasons {
+	return keyRequestReasons{outdated: k.isRenewalDue() || k.hasStaleGossipKeys(), noLeader: !k.cfg.Mesh.Router.Contact.Holds()}
 }
 
 // isRenewalDue reports whether this host's certificate should be renewed now.
@@ -167,9 +167,10 @@ func (k *Keeper) hasStaleGossipKeys() bool {
 	return k.cfg.Assignments.Current().GossipStep > step
 }
 
-// firstPause returns the delay before the first round of requests. A host that only lacks a leader may have missed a key
-// rotation. That is likely just after its start, and unlikely while gossip names a leader.
-func (k *Keeper) firstPause(n askReasons, started bool) time.Duration {
+// firstRequestDelay returns the delay before the first round of requests for keys. The delay is shortest if the certificate or keys
+// are known to be outdated. A host that merely reaches no leader asks in case it has missed a key rotation. That is likely
+// if the agent has just started; otherwise it is unlikely while gossip names a leader, so the host waits longer.
+func (k *Keeper) firstRequestDelay(n keyRequestReasons, started bool) time.Duration {
 	pace := k.cfg.Mesh.Pace
 	if n.outdated {
 		return rand.N(pace.PerHost(spreadPerHost) + 1)
@@ -188,9 +189,9 @@ func (k *Keeper) retryPause(rounds int) time.Duration {
 	return sleep.Jitter(min(first<<min(rounds, 10), longest))
 }
 
-// askRound asks this host's own Raft server, and then other hosts, until a voter in contact with the leader has supplied
+// requestKeysFromVoters asks this host's own Raft server, and then other hosts, until a voter in contact with the leader has supplied
 // the certificate and keys that this host lacks.
-func (k *Keeper) askRound(ctx context.Context) {
+func (k *Keeper) requestKeysFromVoters(ctx context.Context) {
 	if k.cfg.Assignments.Current().Gone != nil {
 		return
 	}
@@ -203,9 +204,9 @@ func (k *Keeper) askRound(ctx context.Context) {
 		return
 	}
 
-	queue := k.contacts.askOrder()
+	queue := k.contacts.addrsToAsk()
 	for addr, ok := queue.next(); ok && ctx.Err() == nil; addr, ok = queue.next() {
-		a, err := k.askHost(ctx, addr)
+		a, err := k.requestKeysFrom(ctx, addr)
 		if err != nil {
 			k.cfg.Logger.Debug("ask for certificate and gossip keys", "addr", addr, "error", err)
 			continue
@@ -217,7 +218,7 @@ func (k *Keeper) askRound(ctx context.Context) {
 	}
 
 	if k.isRenewalDue() && ctx.Err() == nil {
-		k.applyAnswer(ctx, k.issuer.signOwn())
+		k.applyAnswer(ctx, k.issuer.renewOwnCertificate())
 	}
 }
 
@@ -230,20 +231,20 @@ func (k *Keeper) applyAnswer(ctx context.Context, a keysAnswer) {
 	}
 	k.applyRecoveryOrRemoval(ctx, a)
 	if len(a.Cert) > 0 {
-		k.takeCertificate(a.Cert)
+		k.installCertificate(a.Cert)
 	}
 	if a.Gossip != nil {
-		k.takeGossipKeys(*a.Gossip, a.Leads)
+		k.installGossipKeys(*a.Gossip, a.Leads)
 	}
 	if at, err := netip.ParseAddrPort(a.GossipAddr); err == nil {
 		select {
 		case k.cfg.Invite <- at:
-		default: // another is waiting
+		default: // an earlier invitation is still queued
 		}
 	}
 }
 
-func (k *Keeper) takeCertificate(cert []byte) {
+func (k *Keeper) installCertificate(cert []byte) {
 	expired := k.id.Now().After(k.id.Expires())
 	if k.failure = k.id.SetCertificate(cert); k.failure != nil {
 		return
@@ -257,8 +258,8 @@ func (k *Keeper) takeCertificate(cert []byte) {
 	k.cfg.Changed()
 }
 
-// takeGossipKeys adopts gossip keys of a later rotation step. If they come from the leader, it adopts them whatever their step.
-func (k *Keeper) takeGossipKeys(keys trust.GossipKeys, fromLeader bool) {
+// installGossipKeys adopts gossip keys of a later rotation step. If they come from the leader, it adopts them whatever their step.
+func (k *Keeper) installGossipKeys(keys trust.GossipKeys, fromLeader bool) {
 	held := k.id.GossipKeys()
 	same := keys.Step == held.Step && bytes.Equal(keys.Primary, held.Primary) && bytes.Equal(keys.Other, held.Other)
 	if same || !fromLeader && keys.Step <= held.Step {

@@ -11,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// askLostEvery is how often a leader asks one of its lost Raft servers whether that server has recovered the mesh without it.
+// askLostEvery is how often a leader asks one unreachable Raft server whether the mesh was recovered there without this
+// leader.
 const askLostEvery = 30 * time.Second
 
 // WatchRecoveries stops this host's Raft server if the quorum was recovered without it, and runs until ctx ends. The old
@@ -25,12 +26,12 @@ func (k *Keeper) WatchRecoveries(ctx context.Context) error {
 		var again <-chan time.Time
 		if m.Raft.Node() != nil {
 			gossiped = m.Pool.Changed()
-			if k.askRecovered(ctx) {
+			if k.queryRecoveredLeaders(ctx) {
 				sleep.For(ctx, m.Pace.Stretch(retryFirst))
 				continue
 			}
 			if !time.Now().Before(next) {
-				k.askLost(ctx)
+				k.queryLostRaftServer(ctx)
 				next = time.Now().Add(sleep.Tick(askLostEvery))
 			}
 			again = time.After(time.Until(next))
@@ -45,20 +46,21 @@ func (k *Keeper) WatchRecoveries(ctx context.Context) error {
 	return nil
 }
 
-// askRecovered asks the leaders that gossip a later recovery than this host's log has, and reports whether there was any.
-func (k *Keeper) askRecovered(ctx context.Context) (asked bool) {
+// queryRecoveredLeaders contacts each leader whose gossip tag announces a quorum recovery that this host's Raft log lacks. It reports
+// whether there was such a leader.
+func (k *Keeper) queryRecoveredLeaders(ctx context.Context) (asked bool) {
 	for _, h := range k.cfg.Mesh.Pool.Tagged(mesh.TagRecoveries) {
 		if n, _ := strconv.ParseUint(h.Tags[mesh.TagRecoveries], 10, 64); k.cfg.Mesh.Raft.Superseded(n) {
-			k.askForRecovery(ctx, h.Tags[mesh.TagMesh])
+			k.checkHostForRecovery(ctx, h.Tags[mesh.TagMesh])
 			asked = true
 		}
 	}
 	return asked
 }
 
-// askLost asks a random lost Raft server whether it has recovered the mesh. That finds a recovered mesh which this
+// queryLostRaftServer asks a random lost Raft server whether it has recovered the mesh. That finds a recovered mesh which this
 // host's gossip does not reach, for example after a rotation of the gossip key.
-func (k *Keeper) askLost(ctx context.Context) {
+func (k *Keeper) queryLostRaftServer(ctx context.Context) {
 	node := k.cfg.Mesh.Raft.Node()
 	if node == nil || !k.cfg.Leading() {
 		return
@@ -75,12 +77,12 @@ func (k *Keeper) askLost(ctx context.Context) {
 		}
 	}
 	if len(addrs) > 0 {
-		k.askForRecovery(ctx, addrs[rand.N(len(addrs))])
+		k.checkHostForRecovery(ctx, addrs[rand.N(len(addrs))])
 	}
 }
 
-func (k *Keeper) askForRecovery(ctx context.Context, addr string) {
-	a, err := k.askHost(ctx, addr)
+func (k *Keeper) checkHostForRecovery(ctx context.Context, addr string) {
+	a, err := k.requestKeysFrom(ctx, addr)
 	if err != nil {
 		k.cfg.Logger.Debug("ask for a recovery of the mesh", "addr", addr, "error", err)
 	} else if k.cfg.Mesh.Raft.Superseded(a.Recoveries) {

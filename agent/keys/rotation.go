@@ -29,7 +29,7 @@ func Status(state *topology.State, members []gossip.Member, reports Reports, now
 		r, reported := last.LastKnown()
 		_, current := last.Current()
 		reported = reported && r.HostID == h.ID
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest feature level
 		one := api.HostKeys{
 			Host:           h.Name,
 			Away:           m.Status != gossip.StatusAlive && (!reported || !current),
@@ -41,14 +41,14 @@ func Status(state *topology.State, members []gossip.Member, reports Reports, now
 		}
 		st.Hosts = append(st.Hosts, one)
 	}
-	st.Waiting = whyPhaseWaits(st)
+	st.Waiting = rotationWaitReason(st)
 	return st
 }
 
-// whyPhaseWaits returns why the current phase of a rotation is not complete, or "" if it is. A phase waits for every
-// host that is not away. It also waits for half of all hosts, because a leader that has just started, or is cut off
-// together with the voters, sees the others as away.
-func whyPhaseWaits(st api.KeyStatus) string {
+// rotationWaitReason returns why the current phase of a gossip key rotation is not complete, or "" if it is. Every reachable host
+// must confirm the phase. At least half of all hosts must confirm it as well, because most hosts look unreachable to a
+// leader that has just started or is cut off together with the voters.
+func rotationWaitReason(st api.KeyStatus) string {
 	var lacking []string
 	current := 0
 	for _, h := range st.Hosts {
