@@ -16,15 +16,15 @@ import (
 // maxObstacles limits how many reasons are listed for an address that no ingress host can take.
 const maxObstacles = 3
 
-// Addresses returns the claimed IP addresses that have a holder or should have one, with a reason for each that has
-// none. It returns nil while a new leader waits for reports.
+// Addresses returns the floating IP addresses, of the ingress and of rules, that some host holds or should hold. An address
+// that no host holds comes with the reason. It returns nil while a new leader waits for reports.
 func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
 	claims, ingress := topology.ClaimsOf(state), topology.IngressAddress(state)
 	if len(claims) == 0 && ingress == "" {
 		return nil
 	}
 
-	v := addressView{state: state, obs: l.Observations(state), reports: l.reports}
+	v := floatingAddressView{state: state, obs: l.Observations(state), reports: l.reports}
 	if !v.obs.Settled {
 		return nil
 	}
@@ -52,21 +52,21 @@ func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
 	return list
 }
 
-// addressView finds out which host holds a claimed IP address, or why none does.
-type addressView struct {
+// floatingAddressView finds out which host holds a claimed IP address, or why none does.
+type floatingAddressView struct {
 	state   *topology.State
 	obs     topology.Observations
 	reports *HostReports
 }
 
-func (v addressView) isReporting(host string) bool {
+func (v floatingAddressView) isReporting(host string) bool {
 	o := v.obs.Hosts[host]
 	return o.Reported && mesh.Reports(o.ReportAge)
 }
 
 // describe returns the holder of an address, or else a reason that follows from the address's lease. It returns
 // neither if no host has the lease or wants it.
-func (v addressView) describe(addr string) api.MeshAddress {
+func (v floatingAddressView) describe(addr string) api.MeshAddress {
 	a := api.MeshAddress{Address: addr}
 	l, leased := v.state.Lease(addr)
 	o := v.obs.Leases[addr]
@@ -89,7 +89,7 @@ func (v addressView) describe(addr string) api.MeshAddress {
 const frozenWhy = "the mesh is frozen, and no host takes an address before ganglion thaw"
 
 // ownedByHostReason returns a reason if a host has the ingress address as its own, without a lease; otherwise "".
-func (v addressView) ownedByHostReason(hosts []string) string {
+func (v floatingAddressView) ownedByHostReason(hosts []string) string {
 	for _, host := range hosts {
 		if v.isReporting(host) && v.obs.Hosts[host].OwnsAddress {
 			return "host " + host + " has it as its own; remove it there, or declare a spare address"
@@ -99,7 +99,7 @@ func (v addressView) ownedByHostReason(hosts []string) string {
 }
 
 // noIngressHostReason returns why none of the ingress hosts wants the address.
-func (v addressView) noIngressHostReason(hosts []string) string {
+func (v floatingAddressView) noIngressHostReason(hosts []string) string {
 	if v.obs.Freeze.All {
 		return frozenWhy
 	}
@@ -110,7 +110,7 @@ func (v addressView) noIngressHostReason(hosts []string) string {
 	var reasons []string
 	first, others := map[string]string{}, map[string]int{}
 	for _, host := range hosts {
-		why := v.hostObstacle(host)
+		why := v.whyHostCannotTakeAddress(host)
 		if first[why] != "" {
 			others[why]++
 			continue
@@ -127,8 +127,8 @@ func (v addressView) noIngressHostReason(hosts []string) string {
 	return "no ingress host can take it; " + strings.Join(reasons, "; ")
 }
 
-// hostObstacle returns why an ingress host does not want the address.
-func (v addressView) hostObstacle(host string) string {
+// whyHostCannotTakeAddress returns why an ingress host does not want the address.
+func (v floatingAddressView) whyHostCannotTakeAddress(host string) string {
 	r, _ := v.reports.Of(host, time.Now()).LastKnown() // the first case below handles an outdated report
 	h, _ := v.state.Host(host)
 	switch {
@@ -148,10 +148,10 @@ func (v addressView) hostObstacle(host string) string {
 	return "it has yet to ask for it"
 }
 
-// unclaimedReason returns why no host wants the address that a rule claims, if that address should always have a holder. That
-// is so if the rule's whole condition is that an app is ready. It returns "" for other rules, which may be standing by
-// for a failure, and for a stopped app.
-func (v addressView) unclaimedReason(c topology.Claim) string {
+// unclaimedReason explains why no host asks for the IP address that a rule claims. It does so only if the rule's whole
+// condition is app.ready, because such an address should always be held. It returns "" for other rules, which may be
+// standing by for a failure, and for a stopped app.
+func (v floatingAddressView) unclaimedReason(c topology.Claim) string {
 	_, appName, _ := strings.Cut(c.Rule.Scope, ":")
 	appName, _, _ = strings.Cut(cmp.Or(appName, c.App), "/")
 	app, ok := v.state.AppEntry(appName)

@@ -19,10 +19,10 @@ type ageTracker struct {
 	moves        map[uint64]time.Time // when each rebalancing move was first seen, by log index
 	waits        map[uint64]time.Time
 
-	stages      map[uint64]time.Time // steps of staged reflexes, and the actions taken in them
-	liveChanges map[uint64]time.Time // changes made by live programs
+	stages      map[uint64]time.Time // when each rollout stage of a reflex, and each action in it, was first seen
+	liveChanges map[uint64]time.Time // when each change by a live program was first seen, by log index
 
-	maintenance map[uint64]time.Time // the last change of a maintenance that is under way
+	maintenance map[uint64]time.Time // when the latest change of the running maintenance was first seen, by log index
 }
 
 // beginTerm forgets how long each host has been healthy, because a new leader has to observe that itself.
@@ -80,7 +80,7 @@ func (s *ageTracker) observe(obs *topology.Observations, state *topology.State, 
 	obs.Spent = agesAt(s.liveChanges, now)
 
 	if m := state.Maintenance(); m.Active() {
-		if obs.Freeze.All && (m.Phase == "" || m.Phase == topology.HostMoving) { // a freeze holds these phases, so their timeout must not run
+		if obs.Freeze.All && (m.Phase == "" || m.Phase == topology.HostMoving) { // these phases pause while the mesh is frozen, so restart their timeout
 			s.maintenance[m.Since] = now
 		}
 		obs.Maintained = now.Sub(s.maintenance[m.Since])

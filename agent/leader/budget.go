@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// actionBudget charges the action budget (S7), and tracks when each budget token is free again. It is safe for concurrent
-// use.
+// actionBudget hands out the tokens of the action budget (S7), the rate limit for mesh-wide automatic actions, and tracks
+// when each token is free again. It is safe for concurrent use.
 type actionBudget struct {
 	raft  *mesh.RaftSlot
 	clock func() (boot string, up time.Duration)
@@ -23,7 +23,7 @@ type actionBudget struct {
 	book leases.LoanBook
 }
 
-// beginTerm makes every charge of the budget count as made now. A new leader calls it after its Raft barrier.
+// beginTerm resets the age of every charge against the action budget to zero. A new leader calls it after its Raft barrier.
 func (l *actionBudget) beginTerm() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

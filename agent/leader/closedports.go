@@ -32,7 +32,7 @@ type closedPorts struct {
 	asked             map[string]time.Time
 	answers           map[string]reachAnswer  // the answers of the hosts that were asked
 	partlyClosedSince map[reach.Try]time.Time // since when some hosts fail to reach a port that others do reach
-	mustReprobe       map[string]bool         // hosts that are to probe such a port again
+	mustReprobe       map[string]bool         // hosts that must probe a partly reachable port again
 }
 
 type reachAnswer struct {
@@ -76,7 +76,7 @@ func (c *closedPorts) ask(ctx context.Context, m gossip.Member) {
 func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.Finding {
 	c.mu.Lock()
 	maps.DeleteFunc(c.answers, func(_ string, t reachAnswer) bool { return now.Sub(t.at) > reachAnswerTTL })
-	results := c.reports.reachResults(now, len(c.answers) > 0)
+	results := c.reports.portProbeResults(now, len(c.answers) > 0)
 	for host, t := range c.answers {
 		if _, reports := results[host]; !reports {
 			results[host] = t.Result
@@ -94,7 +94,8 @@ func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.F
 	})
 }
 
-// scheduleReprobes has hosts probe a port again when some others begin to fail to reach it, because regular probes are rare.
+// scheduleReprobes makes hosts repeat their probes of a port that has just become unreachable for some of them. The regular
+// probes are too rare to wait for.
 func (c *closedPorts) scheduleReprobes(findings []reach.Finding, members []gossip.Member, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,14 +133,14 @@ func (c *closedPorts) shouldReprobe(host string) bool {
 func (c *closedPorts) notes(members []gossip.Member, now time.Time) map[string][]string {
 	known := mesh.ByName(members)
 	findings := slices.DeleteFunc(c.findings(members, now), func(f reach.Finding) bool {
-		return f.Some && f.Port == reach.GossipUDP // packets get lost between any two hosts
+		return f.Some && f.Port == reach.GossipUDP // UDP probes that fail from only some hosts may be ordinary packet loss
 	})
 	return reach.Notes(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })
 }
 
-// unfitVoters returns the hosts that cannot be voters because the mesh port is blocked to or from them. A finding by a
+// hostsWithBlockedMeshPort returns the hosts that cannot be voters because the mesh port is blocked to or from them. A finding by a
 // single other host counts only if that host is the leader itself.
-func (c *closedPorts) unfitVoters(members []gossip.Member, now time.Time) map[string]bool {
+func (c *closedPorts) hostsWithBlockedMeshPort(members []gossip.Member, now time.Time) map[string]bool {
 	out := map[string]bool{}
 	findings := c.findings(members, now)
 	c.scheduleReprobes(findings, members, now)

@@ -25,8 +25,9 @@ func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []st
 	return hosts
 }
 
-// renewableLeases returns the requested leases, except those of singletons that are to leave a host with a broken disk. Such
-// a host cannot store the order to stop, so only the expiry of the lease stops the copy.
+// renewableLeases returns the requested leases that the leader may renew. If the host's disk is broken, it leaves out the
+// leases of singletons that must move off the host. Such a host cannot store the order to stop, so only the expiry of the
+// lease stops the copy.
 func (l *Leader) renewableLeases(state *topology.State, req api.LeaseRequest) []topology.LeaseRef {
 	member, _ := gossip.Find(l.cfg.Mesh.Pool.Members(), req.Host)
 	if cordonOf(l.reports.Of(req.Host, time.Now()), member) != topology.CordonDisk {

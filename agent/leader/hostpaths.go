@@ -17,13 +17,13 @@ const (
 	maxPlanned     = 1024
 )
 
-// wantedPaths holds the file paths, for mounts and devices, whose state the hosts are to report. It is safe for
+// mountPathsToReport holds the file paths, for mounts and devices, whose state the hosts are to report. It is safe for
 // concurrent use.
-type wantedPaths struct {
+type mountPathsToReport struct {
 	mu       sync.Mutex
 	revision uint64
-	declared []string             // the paths that apps mount at that revision
-	planned  map[string]time.Time // the paths that only a plan has named, with their expiry
+	declared []string             // the paths that declared apps mount, as of the revision above
+	planned  map[string]time.Time // paths that only a plan preview has asked about, each with its expiry
 }
 
 // AskForPaths makes the hosts report on file paths that no declared app mounts yet. Each host gets the request in the
@@ -42,7 +42,7 @@ func (l *Leader) AskForPaths(paths []string) {
 
 // pathsFor returns the sorted file paths that the sender of rep is to report on. It returns nil if rep already covers
 // exactly those paths.
-func (w *wantedPaths) pathsFor(state *topology.State, rep api.Report, now time.Time) *[]string {
+func (w *mountPathsToReport) pathsFor(state *topology.State, rep api.Report, now time.Time) *[]string {
 	w.mu.Lock()
 	if state.Revision() != w.revision {
 		w.revision, w.declared = state.Revision(), topology.MountedPaths(state)

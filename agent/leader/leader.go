@@ -30,9 +30,9 @@ import (
 // an event.
 const leaderTick = time.Second
 
-// A decision costs time for each host and each copy (each item). After a decision, the leader pauses for restPerItem
-// per item, so that one decision handles many reports of a busy mesh. While nothing changes, it waits idlePerItem per
-// item, but at least leaderTick.
+// The cost of a planner run grows with the number of items, which are the hosts and the copies. After each run the leader
+// pauses for restPerItem per item, so that one run handles many reports of a busy mesh. While nothing changes, it waits
+// idlePerItem per item, but at least leaderTick.
 const (
 	restPerItem = 20 * time.Microsecond
 	idlePerItem = 200 * time.Microsecond
@@ -74,16 +74,16 @@ type Leader struct {
 	log *slog.Logger
 
 	reports      *HostReports
-	paths        wantedPaths
+	paths        mountPathsToReport
 	ports        *closedPorts
 	names        *NamesTable
 	leases       *leaseRenewer
 	budget       *actionBudget
 	ages         ageTracker
 	stopPermits  stopPermits
-	lastDecision atomic.Pointer[planner.Decision] // the last decision of the current term
-	inquiry      atomic.Pointer[pathInquiry]      // the last check of network paths in this term; nil until the hosts have reported
-	leadingTerm  atomic.Uint64                    // the term in which this host leads and has passed its Raft barrier; 0 if there is none
+	lastDecision atomic.Pointer[planner.Decision]     // the last decision of the current term
+	inquiry      atomic.Pointer[reachabilityVerdicts] // the last check of network paths in this term; nil until the hosts have reported
+	leadingTerm  atomic.Uint64                        // the term in which this host leads and has passed its Raft barrier; 0 if there is none
 
 	gateMu sync.Mutex
 	gate   mesh.FailureGate
@@ -114,7 +114,7 @@ func New(cfg Config) *Leader {
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
 	l.voters = &voterManager{
 		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
-		asks: voterAsks{hosts: map[string]voterAsk{}}, retiring: map[string]time.Time{},
+		asks: voterRequestBackoff{hosts: map[string]voterRequestRecord{}}, retiring: map[string]time.Time{},
 	}
 	return l
 }
@@ -152,8 +152,8 @@ func (l *Leader) Run(ctx context.Context) error {
 			}
 		} else {
 			l.cfg.Guard.Report(partPlanner, nil)
-			// A host without a Raft server does not know the roster.
-			l.updateGate(false, false, nil, topology.Observations{}, time.Now())
+			// A host without a Raft server has no list of the mesh's hosts, so it cannot evaluate the failure gate.
+			l.updateFailureGate(false, false, nil, topology.Observations{}, time.Now())
 		}
 
 		select {
@@ -175,9 +175,9 @@ func (l *Leader) trackAsFollower(state *topology.State, members []gossip.Member,
 	l.ages.track(state, now)
 	obs, again := l.reports.observeAsFollower(state.Hosts(), members, now)
 	l.resetGateForRemovedHosts(state)
-	obs.GateShut, obs.CalmFor = l.readGate(now)
+	obs.GateShut, obs.CalmFor = l.failureGateState(now)
 	shut, calm := planner.Gate(state, obs)
-	l.updateGate(shut, calm, state, obs, now)
+	l.updateFailureGate(shut, calm, state, obs, now)
 	return again
 }
 
@@ -248,7 +248,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		membersChanged, reported, freezeChanged := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
-		wake, rest := leaderTick, leaderTick // these apply after a panic, which the guard reports
+		wake, rest := leaderTick, leaderTick // defaults in case step panics; the guard reports the panic
 		_ = l.cfg.Guard.Do(partPlanner, state, func() { wake, rest = l.step(ctx, node, state) })
 		l.voters.reconcile(ctx, node, term)
 		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
@@ -272,28 +272,28 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	}
 }
 
-// step makes one decision and proposes its commands. The next step is due after wake, or at the next change, but not
-// before rest has passed.
+// step runs the planner once and proposes the resulting commands. It returns the longest time until the next step (wake),
+// and the minimum pause that applies even if something changes (rest).
 func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) (wake, rest time.Duration) {
-	l.publishFacts(ctx, node, state)
+	l.publishOutbox(ctx, node, state)
 	if err := l.PublishThaw(state); err != nil {
 		l.log.Error("publish thaw", "error", err)
 	}
 
 	now := time.Now()
-	l.reports.noteRunning(now)
+	l.reports.resetIfLeaderStalled(now)
 	members := l.cfg.Mesh.Pool.Members()
 	l.publisher.emitMemberChanges(members, state)
 	frozen := l.cfg.Freeze.View()
 	l.resetGateForRemovedHosts(state)
 	obs := l.observe(state, members, frozen, now)
 	if obs.Settled {
-		l.inquiry.Store(l.reports.judgePaths(state, obs, now))
+		l.inquiry.Store(l.reports.assessReachability(state, obs, now))
 		l.inquiry.Load().markUnreachable(obs)
 	}
 	l.voters.cordoned = cordonedHosts(state, obs)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
-		l.thawExpired(ctx, node, state, frozen)
+		l.endExpiredFreezes(ctx, node, state, frozen)
 	}
 
 	l.probes.probe(ctx, obs, members, now)
@@ -305,20 +305,20 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	setNetwork := l.links.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)
 	l.reports.setWithdrawn(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
-	l.updateGate(d.GateShut, d.Calm, state, obs, now)
+	l.updateFailureGate(d.GateShut, d.Calm, state, obs, now)
 	// Every new leader waits until the hosts have reported; that wait needs no warning.
 	if before := l.lastDecision.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
 		l.log.Warn("nothing is moved", "why", d.Held)
 	}
 
 	commands := d.Commands
-	if set := planner.Maintain(state, obs).Set; set != nil { // goes first; otherwise a busy mesh would always change the revision that it expects
+	if set := planner.Maintain(state, obs).Set; set != nil { // propose it first, or in a busy mesh its expected revision would always be stale
 		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
 	}
 	if give := planner.RollSettings(state, obs, l.Voters).Give; give != nil {
 		commands = append(commands, topology.Command{GiveSettings: give})
 	}
-	if setNetwork != nil { // goes last; otherwise it would change the revision that the decision expects
+	if setNetwork != nil { // propose it last, or it would change the revision that the planner's commands expect
 		commands = append(commands, topology.Command{SetNetwork: setNetwork})
 	}
 
@@ -351,8 +351,8 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	return wake, rest
 }
 
-// thawExpired commits the end of the freezes that have expired. The next step publishes that thaw.
-func (l *Leader) thawExpired(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.View) {
+// endExpiredFreezes commits the end of the freezes that have expired. The next step publishes that thaw.
+func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.View) {
 	if state.Thawed().Epoch > frozen.Epoch {
 		return
 	}

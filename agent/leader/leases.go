@@ -30,7 +30,7 @@ type leaseRenewer struct {
 	mu        sync.Mutex
 	book      leases.Book
 	term      uint64        // the Raft term that book belongs to
-	inherited uint64        // the end of the log when that term began
+	inherited uint64        // index of the last Raft log entry when this leader's term began
 	openBatch *renewalBatch // the batch that has not been proposed yet; nil if there is none
 	kick      chan struct{}
 }
@@ -68,7 +68,7 @@ func (l *leaseRenewer) observe(obs *topology.Observations, state *topology.State
 	obs.Timers = l.timers
 	obs.Leases = l.ages(state)
 	for app, lo := range obs.Leases {
-		if lease, ok := state.Lease(app); ok && o.hasEnded(lease) {
+		if lease, ok := state.Lease(app); ok && o.leaseReportedEnded(lease) {
 			lo.Ended = true
 			obs.Leases[app] = lo
 		}
@@ -126,7 +126,7 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 		cmd.Leases = append(cmd.Leases, ref)
 	}
 
-	// A renewal that takes longer than the hold time is useless.
+	// A renewal that takes longer than the lease lasts (Timers.Hold) is useless.
 	ctx, cancel := context.WithTimeout(ctx, l.timers.Hold)
 	defer cancel()
 	if _, r.err = node.Apply(ctx, topology.Command{RenewLeases: &cmd}); r.err == nil {
@@ -185,8 +185,8 @@ func validLeases(state *topology.State, refs []topology.LeaseRef) (good []topolo
 	return good
 }
 
-// renewInMemory renews leases in memory, and returns the Raft term for which that holds. It returns false if one of the
-// leases needs a log entry.
+// renewInMemory renews leases without a Raft log entry, and returns the Raft term in which the renewal is valid. It returns
+// false if one of the leases needs a log entry.
 func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.LeaseRef) (term uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -200,8 +200,8 @@ func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.Leas
 	return l.term, true
 }
 
-// addToBatch adds leases to the batch that has not been proposed yet, and returns that batch. An entry that was proposed
-// before the request arrived would prove nothing to the holder.
+// addToBatch adds leases to the batch that has not been proposed yet, and returns that batch. Only an entry proposed after
+// the request arrived proves to the lease holder that this host still led at that time.
 func (l *leaseRenewer) addToBatch(refs []topology.LeaseRef) *renewalBatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()

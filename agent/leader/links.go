@@ -13,7 +13,7 @@ const tunnelSetupTimeout = 5 * time.Second
 // tunnelManager chooses the tunnel type between hosts (WireGuard or VXLAN) when it is first needed, and stores the hosts'
 // public keys. It belongs to the leader's loop.
 type tunnelManager struct {
-	idle map[string]time.Time // by host: since when it has had its end of the tunnel to set up
+	idle map[string]time.Time // when the leader began to wait for each host to set up its end of the tunnel
 }
 
 // step returns the change of the network settings that the reports call for, or nil. It clears obs.Settled while a

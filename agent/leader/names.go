@@ -19,8 +19,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// The pause after each build of the names table, per host of the mesh; changeGap applies if the table changed. Every
-// host receives each change, so this limits the leader to 1,000 answers a second.
+// After each build of the names table (service discovery), the leader pauses for buildGap times the number of hosts, or
+// changeGap times that number if the table changed. Every host fetches each change, so this limits the leader to 1,000
+// answers a second.
 const (
 	buildGap  = 100 * time.Microsecond
 	changeGap = time.Millisecond
@@ -167,27 +168,27 @@ func (o *HostReports) readyCopies(state *topology.State) map[string]names.Report
 		addr, err := netip.ParseAddr(r.Addr)
 		h, _ := state.Host(r.Host)
 		if err != nil || h.ID != r.HostID || r.SliceIndex == 0 {
-			continue // with index 0, a starting agent does not know its copies yet
+			continue // SliceIndex 0 means that the agent is starting and does not know its copies yet
 		}
 		var reportedCopies names.Reported
 		if r.Services == nil {
-			reportedCopies = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
+			reportedCopies = names.NewReported(addr.Unmap(), readyCopiesOfLegacyAgent(state, r))
 		} else {
 			reportedCopies = names.NewReported(addr.Unmap(), r.Services.Ready)
 		}
-		if h.Worker { // a worker may name only addresses of its own block, because other hosts isolate copies by address
+		if h.Worker { // accept only addresses in the worker's own subnet: hosts isolate copies by address
 			maps.DeleteFunc(reportedCopies.Ready, func(_ topology.CopyKey, l names.Listening) bool {
 				return l.Own.IsValid() && (h.Block == 0 || !state.Network().Block(h.Block).Contains(l.Own))
 			})
 		}
-		reportedCopies.Version = versionsOf(r.Copies)
-		out[r.Host] = withCompletedCopies(reportedCopies, state, r)
+		reportedCopies.Version = copyVersionLookup(r.Copies)
+		out[r.Host] = addCompletedCopies(reportedCopies, state, r)
 	}
 	return out
 }
 
-// versionsOf returns a function that looks up the version of a copy in a report, for names.Reported.Version.
-func versionsOf(copies []api.CopyReport) func(topology.CopyKey) string {
+// copyVersionLookup returns a function that looks up the version of a copy in a report, for names.Reported.Version.
+func copyVersionLookup(copies []api.CopyReport) func(topology.CopyKey) string {
 	return func(key topology.CopyKey) string {
 		id := key.String()
 		if i := slices.IndexFunc(copies, func(c api.CopyReport) bool { return c.ID == id }); i >= 0 {
@@ -197,8 +198,8 @@ func versionsOf(copies []api.CopyReport) func(topology.CopyKey) string {
 	}
 }
 
-// withCompletedCopies adds the copies of r that have ended with success.
-func withCompletedCopies(to names.Reported, state *topology.State, r api.Report) names.Reported {
+// addCompletedCopies adds the copies of r that have ended with success.
+func addCompletedCopies(to names.Reported, state *topology.State, r api.Report) names.Reported {
 	for _, c := range r.Copies {
 		if c.Done == 0 {
 			continue
@@ -211,8 +212,8 @@ func withCompletedCopies(to names.Reported, state *topology.State, r api.Report)
 	return to
 }
 
-// readyOfEarlierRelease returns the ready copies of an agent that reports no ports.
-func readyOfEarlierRelease(state *topology.State, r api.Report) (ready []names.Ready) {
+// readyCopiesOfLegacyAgent returns the ready copies of an agent that reports no ports.
+func readyCopiesOfLegacyAgent(state *topology.State, r api.Report) (ready []names.Ready) {
 	for _, c := range r.Copies {
 		id, _ := workload.ParseCopyID(c.ID)
 		if p, ok := state.Placement(topology.CopyKey(id)); ok && c.Ready && c.Generation == p.Generation {

@@ -25,7 +25,7 @@ func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen 
 	l.inquiry.Load().markUnreachable(obs)
 	topology.DeclareLabels(state, obs)
 	topology.ConfineWorkers(state, obs)
-	obs.GateShut, obs.CalmFor = l.readGate(now)
+	obs.GateShut, obs.CalmFor = l.failureGateState(now)
 	l.leases.observe(&obs, state, l.reports)
 	obs.Repaid = l.budget.freedCharges(state)
 	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.Whole(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
@@ -59,15 +59,15 @@ func (l *Leader) Voters() map[string]bool {
 	return voters
 }
 
-func (l *Leader) readGate(now time.Time) (shut bool, calmFor time.Duration) {
+func (l *Leader) failureGateState(now time.Time) (shut bool, calmFor time.Duration) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
 	return l.gate.Shut, l.gate.CalmFor(now)
 }
 
-// updateGate records the state of the failure gate. While the gate is shut, it also records the unhealthy hosts as the
+// updateFailureGate records the state of the failure gate. While the gate is shut, it also records the unhealthy hosts as the
 // cause.
-func (l *Leader) updateGate(shut, calm bool, state *topology.State, obs topology.Observations, now time.Time) {
+func (l *Leader) updateFailureGate(shut, calm bool, state *topology.State, obs topology.Observations, now time.Time) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
 	if l.gate.Update(shut, calm, now); !shut {
@@ -107,14 +107,14 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	rep.Freezes = nil
 
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		if h, _ := node.State().Host(rep.Host); h.Worker { // otherwise many workers could outvote the clocks by which certificates expire
+		if h, _ := node.State().Host(rep.Host); h.Worker { // ignore a worker's clock, or many workers could shift the time used for certificates
 			rep.Clock = 0
 		}
 	}
 
 	now := time.Now()
 	if rep.Host == l.cfg.Mesh.Self.Name {
-		l.reports.noteRunning(now)
+		l.reports.resetIfLeaderStalled(now)
 	}
 	ack := api.ReportAck{Holder: l.reports.duplicateHostAddr(rep, now)}
 	if ack.Holder == "" {

@@ -21,22 +21,22 @@ const (
 	returnNoticeTime = 6 * time.Second
 )
 
-// pathInquiry is the leader's verdict on the network paths between hosts, with the reports that it is based on.
-type pathInquiry struct {
+// reachabilityVerdicts is the leader's verdict on the network paths between hosts, with the reports that it is based on.
+type reachabilityVerdicts struct {
 	reach.Inquiry
 	reports map[string][]reach.PathReport // by the host that probed the paths
 }
 
-// judgePaths judges the network paths that hosts have reported as doubtful. Reports of workers are ignored, because
+// assessReachability judges the network paths that hosts have reported as doubtful. Reports of workers are ignored, because
 // several workers together could take a host out of service.
-func (o *HostReports) judgePaths(state *topology.State, obs topology.Observations, now time.Time) *pathInquiry {
+func (o *HostReports) assessReachability(state *topology.State, obs topology.Observations, now time.Time) *reachabilityVerdicts {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	isWitness := func(h *topology.Host) bool {
 		return !h.Worker && obs.Hosts[h.Name].Reports() && obs.Hosts[h.Name].LevelsBehind == 0 && o.byHost[h.Name].Services != nil
 	}
-	q := &pathInquiry{reports: map[string][]reach.PathReport{}}
+	q := &reachabilityVerdicts{reports: map[string][]reach.PathReport{}}
 	for name, r := range o.byHost {
 		if r.Services == nil || len(r.Services.Paths) == 0 {
 			continue
@@ -68,7 +68,7 @@ func (o *HostReports) judgePaths(state *topology.State, obs topology.Observation
 }
 
 // markUnreachable sets HostObs.Unreachable for the hosts that the others cannot reach. q may be nil.
-func (q *pathInquiry) markUnreachable(obs topology.Observations) {
+func (q *reachabilityVerdicts) markUnreachable(obs topology.Observations) {
 	if q == nil {
 		return
 	}
@@ -83,7 +83,7 @@ func (q *pathInquiry) markUnreachable(obs topology.Observations) {
 }
 
 // addNotes adds a sentence for each broken path to notes, which hold the closed ports by host. q may be nil.
-func (q *pathInquiry) addNotes(notes map[string][]string, linkPort int) {
+func (q *reachabilityVerdicts) addNotes(notes map[string][]string, linkPort int) {
 	if q == nil {
 		return
 	}

@@ -16,10 +16,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// Permit answers a host's request for one mesh-wide action. It checks the safeguards, charges
-// the action budget, and commits a drain or an eviction.
+// Permit answers a host's request to take one automatic action that affects the rest of the mesh. It checks the safeguards,
+// takes a token from the action budget (the mesh's rate limit), and commits the action if it is a drain or an eviction.
 func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit, error) {
-	state, denied, err := l.checkMesh(ctx)
+	state, denied, err := l.checkMeshAllowsActions(ctx)
 	if err != nil {
 		return api.Permit{}, err
 	}
@@ -47,9 +47,10 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 	return permit, err
 }
 
-// Lend charges the action budget. It is the first half of Permit, for agents of the first release.
+// Lend grants a host tokens from the action budget, the mesh's rate limit for automatic actions. Agents of the first release
+// call Lend and then Act in place of Permit.
 func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanResponse, error) {
-	state, denied, err := l.checkMesh(ctx)
+	state, denied, err := l.checkMeshAllowsActions(ctx)
 	if err != nil {
 		return api.LoanResponse{}, err
 	}
@@ -65,9 +66,10 @@ func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanRespons
 	return resp, err
 }
 
-// Act commits an action that Lend has paid for. It is the second half of Permit, for agents of the first release.
+// Act commits an action for which the host has got a budget token from Leader.Lend. Agents of the first release use these
+// two calls in place of Permit.
 func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
-	state, denied, err := l.checkMesh(ctx)
+	state, denied, err := l.checkMeshAllowsActions(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -82,8 +84,8 @@ func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
 	return l.commitAction(ctx, a, key)
 }
 
-// checkMesh returns the current state, and why no mesh-wide action is permitted now, or "".
-func (l *Leader) checkMesh(ctx context.Context) (state *topology.State, denied string, err error) {
+// checkMeshAllowsActions returns the current state, and why no mesh-wide action is permitted now, or "".
+func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *topology.State, denied string, err error) {
 	state, err = l.cfg.Mesh.Raft.Settled(ctx)
 	switch d := l.Decision(); {
 	case err != nil:
@@ -113,8 +115,8 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	if cmd.Evict == nil {
 		return err
 	}
-	// An eviction is refused if no other host takes the copy now, because the copy would move much later, when the
-	// reason is gone.
+	// Refuse the eviction if no other host can take the copy now. Otherwise the copy would move much later, when the reason
+	// for evicting it may be gone.
 	obs := l.Observations(state)
 	for _, key := range state.Evictable(a.App, a.N, a.Host) {
 		if why := planner.Elsewhere(state, obs, key); why != "" {

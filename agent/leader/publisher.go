@@ -21,17 +21,18 @@ type publisher struct {
 	lastMembers     map[string]gossip.Member    // the gossip members at the last check; nil before this leader's first
 	lastList        []gossip.Member             // the list from which lastMembers was built
 	lastLeaderHeard time.Time                   // when the previous leader was last heard from
-	begun           map[string]int64            // when each rollout or drain began, as Fact.At
+	begun           map[string]int64            // start time of each rollout or drain in progress, in Unix milliseconds
 	unplacedReasons map[topology.CopyKey]string // the reason last emitted for each unplaced copy
 	suspectSince    map[string]time.Time        // since when each host that is alive in gossip has not reported
 	healthEventID   map[string]string           // by host: the ID of its last health event, until it recovers
 	cordoned        map[string]time.Time        // since when this leader has seen each cordon
-	// skipped holds, by app, the run for which an overlap was last emitted.
+	// skipped holds, for each job, the last run that was reported as blocking later runs, so that the event is emitted only
+	// once per run.
 	skipped      map[string]uint64
-	lastFact     topology.Fact         // the last fact that this leader published
-	publishedTo  uint64                // all facts up to this index are published
-	acked        uint64                // the log records publication up to this index
-	unackedSince time.Time             // when the oldest unacknowledged fact was published
+	lastFact     topology.Fact         // the last outbox entry that this leader published as an event
+	publishedTo  uint64                // all outbox entries up to this log index are published
+	acked        uint64                // log index up to which the publication is acknowledged in the Raft log
+	unackedSince time.Time             // when the oldest outbox entry that is not yet acknowledged was published
 	obs          topology.Observations // the input of the last decision
 }
 
@@ -43,8 +44,8 @@ func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *p
 	}
 }
 
-// beginTerm resets the publisher for a new term, and emits LeaderElected. Changes of hosts before the time vacant were
-// published by the previous leader.
+// beginTerm resets the publisher for a new term, and emits LeaderElected. vacant is when the previous leader was last heard
+// from; that leader has already published the host changes before then.
 func (t *publisher) beginTerm(term, revision uint64, vacant time.Time) {
 	t.lastMembers, t.lastLeaderHeard = nil, vacant
 	t.suspectSince, t.healthEventID = map[string]time.Time{}, map[string]string{}
@@ -153,7 +154,7 @@ func (t *publisher) unplacedCause(key topology.CopyKey, state *topology.State) s
 		return t.healthEventID[p.Host]
 	}
 	app, _ := state.App(key.App)
-	return factID(app.Told, state.MeshID())
+	return outboxEventID(app.Told, state.MeshID())
 }
 
 func copySubject(key topology.CopyKey) string {

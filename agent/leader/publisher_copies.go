@@ -55,13 +55,13 @@ func unplacedReason(c topology.CopyFact) string {
 	return "it is not wanted any more"
 }
 
-// runEvent returns the event for the end of a job's run, or for due times that passed without a run. A run that blocks
-// later runs yields one event; after that the result is nil.
-func (t *publisher) runEvent(r topology.RunFact) events.Payload {
+// jobRunEvent returns the event for the end of a job's run, or for scheduled runs that were skipped. If one long run causes
+// several skips, only the first yields an event, and the others yield nil.
+func (t *publisher) jobRunEvent(r topology.RunFact) events.Payload {
 	switch {
 	case r.Outcome == topology.RunDone:
 		return events.AppStopped{Reason: "its run is done: " + r.Why}
-	case r.Outcome == topology.RunFailed && r.Again: // in the other case the job's host has already emitted this event
+	case r.Outcome == topology.RunFailed && r.Again: // if Again is false, the job's host has already emitted AppNeedsHuman
 		return events.AppNeedsHuman{Reason: "its run has failed: " + r.Why}
 	case r.Outcome == topology.RunFailed:
 		return events.AppStopped{Reason: "its run has failed: " + r.Why}

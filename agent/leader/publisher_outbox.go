@@ -21,16 +21,16 @@ import (
 // ids.
 const ackDelay = leaderTick
 
-// emitFacts publishes each new outbox entry (a fact) once per leader, and returns the log index up to which all are
+// emitOutboxEvents publishes each new outbox entry (a fact) once per leader, and returns the log index up to which all are
 // published. It stops at a fact that cannot be recorded, and resumes there at the next call.
-func (t *publisher) emitFacts(list []topology.Fact, state *topology.State) uint64 {
+func (t *publisher) emitOutboxEvents(list []topology.Fact, state *topology.State) uint64 {
 	for i, f := range list {
 		if f.Index < t.lastFact.Index || f.Index == t.lastFact.Index && f.Nth <= t.lastFact.Nth && t.lastFact.Index != 0 {
 			continue
 		}
 		if subject, data := t.eventFor(f, state); data != nil {
 			d := events.New(subject, data).With(CauseID(f.Cause, state.MeshID()), f.Index).Along(f.Chain)
-			d.ID = factID(f.Ref, state.MeshID())
+			d.ID = outboxEventID(f.Ref, state.MeshID())
 			if _, err := t.emit(d); err != nil && !errors.Is(err, events.ErrInvalid) {
 				break
 			}
@@ -42,8 +42,8 @@ func (t *publisher) emitFacts(list []topology.Fact, state *topology.State) uint6
 	return t.publishedTo
 }
 
-// factID returns the id of the event for a fact; empty for the zero Ref.
-func factID(f topology.Ref, mesh string) string {
+// outboxEventID returns the ID of the event that publishes the outbox entry f, or "" for the zero Ref.
+func outboxEventID(f topology.Ref, mesh string) string {
 	if f.Index == 0 {
 		return ""
 	}
@@ -51,7 +51,9 @@ func factID(f topology.Ref, mesh string) string {
 }
 
 // CauseID returns the event id of a cause; empty if there is none.
-func CauseID(c topology.Cause, mesh string) string { return cmp.Or(c.Event, factID(c.Fact, mesh)) }
+func CauseID(c topology.Cause, mesh string) string {
+	return cmp.Or(c.Event, outboxEventID(c.Fact, mesh))
+}
 
 // eventFor returns the event for an outbox entry; data is nil if the entry has no event. The subject of a reflex's event
 // names this host, because a host may not publish under the subjects of other hosts.
@@ -74,7 +76,7 @@ func (t *publisher) eventFor(f topology.Fact, state *topology.State) (subject st
 	case f.Rollout != nil:
 		return events.RolloutSubject(f.Rollout.App), t.rolloutEvent(f, state)
 	case f.Run != nil:
-		return copySubject(topology.CopyKey{App: f.Run.App}), t.runEvent(*f.Run)
+		return copySubject(topology.CopyKey{App: f.Run.App}), t.jobRunEvent(*f.Run)
 	case f.Host != nil:
 		return events.HostSubject(f.Host.Name), t.hostEvent(f)
 	case f.Certificate != nil:
@@ -124,7 +126,7 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		t.begun[drain] = f.At
 		return events.HostDraining{By: f.By, Copies: f.Host.Copies}
 	case topology.HostDrained:
-		return events.HostDrained{TookMS: t.takeDurationMS(drain, f.At)}
+		return events.HostDrained{TookMS: t.finishTimingMS(drain, f.At)}
 	case topology.HostConfigured:
 		return events.HostConfigured{}
 	case topology.HostUndrained:
@@ -132,15 +134,15 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		return events.HostUndrained{By: f.By}
 	}
 	joined := events.HostJoined{ID: f.Host.ID}
-	if strings.HasPrefix(f.By, trust.RoleToken+"/") { // below topology.AccessLevel, By names the seed host instead of a token
+	if strings.HasPrefix(f.By, trust.RoleToken+"/") { // below feature level AccessLevel, f.By names the seed host and not a join token
 		joined.By = f.By
 	}
 	return joined
 }
 
-// publishFacts publishes the outbox. From time to time it flushes the events to disk and then
+// publishOutbox publishes the outbox. From time to time it flushes the events to disk and then
 // acknowledges them in the log.
-func (l *Leader) publishFacts(ctx context.Context, node *consensus.Node, state *topology.State) {
+func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, state *topology.State) {
 	t := l.publisher
 	if state.OutboxEmpty() {
 		return
@@ -150,7 +152,7 @@ func (l *Leader) publishFacts(ctx context.Context, node *consensus.Node, state *
 	if len(list) > 0 && list[0].Missed > 0 && list[0].Index > t.lastFact.Index {
 		l.log.Error("facts dropped: decisions were made faster than they could be published, or this host could not record its events", "facts", list[0].Missed, "up_to_revision", list[0].Index)
 	}
-	published := t.emitFacts(list, state)
+	published := t.emitOutboxEvents(list, state)
 
 	switch {
 	case published <= t.acked:

@@ -24,7 +24,7 @@ func (t *publisher) rolloutEvent(f topology.Fact, state *topology.State) events.
 		delete(t.begun, begun)
 		return events.RolloutRolledback{Version: r.Version, To: r.Other, Reason: r.Why}
 	case topology.RolloutFinished:
-		return events.RolloutDone{Version: r.Version, TookMS: t.takeDurationMS(begun, f.At)}
+		return events.RolloutDone{Version: r.Version, TookMS: t.finishTimingMS(begun, f.At)}
 	}
 	return events.RolloutProgressed{Version: r.Version, Phase: string(r.Phase), Updated: r.Updated, Ready: t.countReady(*r, state), Want: r.Want}
 }
@@ -40,9 +40,9 @@ func (t *publisher) countReady(r topology.RolloutFact, state *topology.State) (n
 	return min(n, r.Updated)
 }
 
-// takeDurationMS returns the milliseconds since a rollout or drain began, 0 if this leader did not
+// finishTimingMS returns the milliseconds since a rollout or drain began, 0 if this leader did not
 // publish its start.
-func (t *publisher) takeDurationMS(what string, at int64) int64 {
+func (t *publisher) finishTimingMS(what string, at int64) int64 {
 	began, ok := t.begun[what]
 	delete(t.begun, what)
 	if !ok {

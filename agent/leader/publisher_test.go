@@ -89,7 +89,7 @@ func TestJobRunsArePublished(t *testing.T) {
 		for i, r := range runs {
 			list = append(list, topology.Fact{Ref: topology.Ref{Index: index, Nth: i}, Run: &r})
 		}
-		tell.emitFacts(list, topology.New())
+		tell.emitOutboxEvents(list, topology.New())
 	}
 	hear(topology.RunFact{App: "a", Of: 3, Outcome: topology.RunDone},
 		topology.RunFact{App: "b", Of: 3, Outcome: topology.RunFailed, Again: true},
@@ -116,7 +116,7 @@ func TestFactsArePublishedOncePerLeader(t *testing.T) {
 	}
 	hear := func(list []topology.Fact, upTo uint64, want ...string) {
 		t.Helper()
-		if got := tell.emitFacts(list, state); got != upTo {
+		if got := tell.emitOutboxEvents(list, state); got != upTo {
 			t.Errorf("told up to %d, want %d", got, upTo)
 		}
 		e.take(t, want...)
@@ -144,7 +144,7 @@ func TestFactsArePublishedOncePerLeader(t *testing.T) {
 func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
 	var told []events.Draft
 	tell := newPublisher("h1", func(d events.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
-	tell.emitFacts([]topology.Fact{
+	tell.emitOutboxEvents([]topology.Fact{
 		{Ref: topology.Ref{Index: 4}, Copy: &topology.CopyFact{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
 		{Ref: topology.Ref{Index: 5}, Host: &topology.HostFact{Name: "h2", What: topology.HostDraining}},
 	}, topology.New())
@@ -157,7 +157,7 @@ func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
 func TestFactWithoutAValidEventIsSkipped(t *testing.T) {
 	e := ear{deaf: fmt.Errorf("record: %w", events.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
-	if told := tell.emitFacts([]topology.Fact{{Ref: topology.Ref{Index: 4}, Host: &topology.HostFact{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
+	if told := tell.emitOutboxEvents([]topology.Fact{{Ref: topology.Ref{Index: 4}, Host: &topology.HostFact{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
 		t.Errorf("told up to %d", told)
 	}
 }

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	// settleTime limits how long a new leader waits for the reports of all live hosts before it decides. It is
-	// compared with mesh.Silence, so it grows with the heartbeat.
+	// settleTime limits how long a new leader waits for the reports of all live hosts before it decides. The value is for a
+	// small mesh; mesh.Silence scales it with the heartbeat interval.
 	settleTime = 5 * time.Second
-	// arriveTime is how long a newly enrolled host may take to appear in gossip. It is compared with mesh.Silence, so
-	// it grows with the heartbeat.
+	// arriveTime is how long a newly enrolled host may take to appear in gossip. The value is for a small mesh; mesh.Silence
+	// scales it with the heartbeat interval.
 	arriveTime = 10 * time.Second
 )
 
@@ -39,25 +39,25 @@ type HostReports struct {
 
 	mu           sync.Mutex
 	byHost       map[string]receivedReport
-	previous     map[string]receivedReport // reports from before resetReports; a host's changes to one make it current again
+	previous     map[string]receivedReport // reports set aside by resetReports, kept as the base for incremental reports
 	changeBytes  map[string]int            // bytes of report changes received from each host; see Complete
 	downSince    map[string]time.Time
 	acceptsTCP   map[string]bool      // whether each probed host that looks dead accepts connections
 	firstSeenAt  map[string]time.Time // when each host was first seen in the roster, by host id
 	waitingSince time.Time            // when this host's term began, or it last resumed after a stall
-	lastRan      time.Time            // when this agent was last seen to run, while it leads
+	lastRan      time.Time            // time of the last resetIfLeaderStalled call, used to detect stalls of the leader
 	heartbeat    time.Duration        // the heartbeat interval at lastRan
 	lastReading  clockReading         // the last majority time of the hosts' clocks
 	version      uint64               // counts the reports that changed something
 	changed      chan struct{}        // closed at the next change
 
-	selected  selectionTimes
+	selected  lastSelectedByPort
 	withdrawn names.Withdrawals
 }
 
 type receivedReport struct {
 	api.Report
-	paths   *topology.HostPathsObs // derived from Report
+	paths   *topology.HostPathsObs // state of the host's mountable file paths, derived from Report
 	at      time.Time
 	since   time.Time          // since when the host has reported without a break
 	every   time.Duration      // the heartbeat interval that the host was given
@@ -99,7 +99,7 @@ func newHostReports(pace mesh.Pace) *HostReports {
 		firstSeenAt: map[string]time.Time{},
 		changed:     make(chan struct{}),
 
-		selected: selectionTimes{},
+		selected: lastSelectedByPort{},
 	}
 }
 
@@ -120,14 +120,14 @@ func (o *HostReports) resetReports(now time.Time) {
 	o.waitingSince, o.lastRan, o.heartbeat = now, now, o.pace.Heartbeat()
 }
 
-// stallLimit is the length of a leader's pause after which a punctual host can look silent. It is compared with
-// mesh.Silence, so it grows with the heartbeat.
+// stallLimit is how long the leader can stall before a host that reports on time may look silent. The value is for a small
+// mesh; mesh.Silence scales it with the heartbeat interval.
 const stallLimit = mesh.MissedReport - mesh.ReportEvery
 
-// noteRunning detects stalls of the leader, and must be called at least once in each heartbeat while this host leads.
+// resetIfLeaderStalled detects stalls of the leader, and must be called at least once in each heartbeat while this host leads.
 // After a stall it sets the reports aside and gives all hosts time to report again. Otherwise they would look silent,
 // and the failure gate (S9) would stay shut for minutes, even in a later term.
-func (o *HostReports) noteRunning(now time.Time) {
+func (o *HostReports) resetIfLeaderStalled(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if mesh.Silence(now.Sub(o.lastRan), max(o.pace.Heartbeat(), o.heartbeat)) >= stallLimit {
@@ -150,7 +150,7 @@ func (o *HostReports) store(r api.Report, now time.Time) (every time.Duration) {
 	delete(o.previous, r.Host)
 	since := now
 	if mesh.Reports(o.silence(last, now)) {
-		o.selected.note(last.Copies, now) // the last report was true until now
+		o.selected.note(last.Copies, now) // the copies selected in the previous report count as selected until now
 		if ok && last.Boot == r.Boot {
 			since = last.since
 		}
@@ -176,9 +176,9 @@ func (o *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
 	return last.Addr
 }
 
-// Complete applies a host's changes to its last report, current or not, and returns the full report. It returns false
-// if the host has to send a full report instead: the changes are based on another report, or their sizes add up to
-// more than api.MaxReport, which limits how far a report can grow.
+// Complete builds a full report by applying a host's incremental changes to its last stored report, even an outdated one. It
+// returns false if the host must send a full report instead. That happens if the changes are based on another report, or if
+// the host's changes have added up to more than api.MaxReport bytes, which bounds a report's growth.
 func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
 	o.mu.Lock()
 	base, ok := o.byHost[c.Host]
@@ -287,11 +287,11 @@ func (o *HostReports) Version() uint64 {
 func (o *HostReports) Of(host string, now time.Time) mesh.Reported {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.ofLocked(host, now)
+	return o.lastReportLocked(host, now)
 }
 
-// ofLocked is Of for a caller that holds mu.
-func (o *HostReports) ofLocked(host string, now time.Time) mesh.Reported {
+// lastReportLocked is Of for a caller that holds mu.
+func (o *HostReports) lastReportLocked(host string, now time.Time) mesh.Reported {
 	r, ok := o.byHost[host]
 	if !ok {
 		return mesh.Reported{Age: now.Sub(o.waitingSince)}
@@ -299,9 +299,9 @@ func (o *HostReports) ofLocked(host string, now time.Time) mesh.Reported {
 	return mesh.NewReported(r.Report, now.Sub(r.at), o.silence(r, now))
 }
 
-// reachResults returns, by reporting host, the results of its port probes. Unless always is set, it returns none if every
+// portProbeResults returns, by reporting host, the results of its port probes. Unless always is set, it returns none if every
 // host reaches all ports.
-func (o *HostReports) reachResults(now time.Time, always bool) map[string]reach.Result {
+func (o *HostReports) portProbeResults(now time.Time, always bool) map[string]reach.Result {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out, missed := map[string]reach.Result{}, always
@@ -360,12 +360,12 @@ func (o *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
 // arriveTime, because several new hosts at once must not shut the failure gate (S9).
 func (o *HostReports) isAlive(h topology.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
-		return o.isArriving(h, now)
+		return o.isInJoinGracePeriod(h, now)
 	}
 	return m.Status == gossip.StatusAlive
 }
 
-func (o *HostReports) isArriving(h topology.Host, now time.Time) bool {
+func (o *HostReports) isInJoinGracePeriod(h topology.Host, now time.Time) bool {
 	return mesh.Silence(now.Sub(o.firstSeenAt[h.ID]), o.pace.Heartbeat()) < arriveTime
 }
 
@@ -380,7 +380,7 @@ func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, no
 		o.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
 		ho := o.hostObs(h, m, now)
-		ho.Joining = h.Enrolled > o.inherited.Load() && ho.Alive && o.isArriving(h, now) && (m.Name == "" || !ho.Reported)
+		ho.Joining = h.Enrolled > o.inherited.Load() && ho.Alive && o.isInJoinGracePeriod(h, now) && (m.Name == "" || !ho.Reported)
 		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.waitingSince), o.heartbeat) < settleTime {
 			obs.Settled = false
 		}
@@ -405,14 +405,14 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	if m.Name == "" { // gossip does not know the host
 		ho.DownFor = ho.ReportAge
 	} else {
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag is at the first level
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest feature level
 		ho.LevelsBehind = uint(topology.Level - min(max(level, 0), topology.Level))
 	}
 
 	// Everything below needs a report, except that a cordon may also come from gossip.
 	r, ok := o.byHost[h.Name]
-	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) { // a new leader first waits for the report
-		ho.Cordon = cordonOf(o.ofLocked(h.Name, now), m)
+	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) { // a new leader trusts the gossiped cordon only once the host's report is overdue
+		ho.Cordon = cordonOf(o.lastReportLocked(h.Name, now), m)
 	}
 	if !ok || r.HostID != h.ID {
 		return ho
@@ -434,7 +434,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints, ho.Paths = r.Data, r.paths
 	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free
-	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
+	if m.Name == "" && !r.Volumes { // not in gossip yet, but a host without volume support must be at feature level 0
 		ho.LevelsBehind = topology.Level
 	}
 
@@ -483,8 +483,8 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		if id, err := workload.ParseCopyID(c.ID); err == nil {
 			co := c.Obs(age)
 			if u, ok := r.unready[c.ID]; ok {
-				// The host's own count is the longer one after a change of leader. The leader's count is longer after
-				// a restart of the host's agent.
+				// Both the leader and the host measure how long the copy has been unready. Use the longer time: the leader's
+				// restarts when the leader changes, and the host's when its agent restarts.
 				co.UnreadyFor = max(now.Sub(u.Since), time.Duration(c.UnreadyMS)*time.Millisecond+age, 1)
 			}
 			ho.Copies[topology.CopyKey{App: id.App, N: id.N}] = co
@@ -493,10 +493,11 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	return ho
 }
 
-// reportAge returns HostObs.ReportAge for a host whose heartbeat interval is every, and which gossip has considered
-// dead for downFor. An overdue host counts as late as soon as it would in a small mesh. It counts as silent after two
-// and a half heartbeats, or after one if gossip has also considered it dead for a heartbeat. By then all hosts that
-// failed together with it are late, as the failure gate (S9) requires.
+// reportAge scales the age of a host's last report for HostObs.ReportAge, whose thresholds assume a small mesh. every is the
+// host's heartbeat interval, and downFor is how long gossip has considered it dead. Once a report is overdue, the host
+// counts as late as quickly as in a small mesh. It counts as silent after two and a half heartbeats, or after one if gossip
+// has also considered it dead for that long. By then all hosts that failed at the same time are late too, so the failure
+// gate (S9) sees them all.
 func reportAge(age, every, downFor time.Duration) time.Duration {
 	extra := every - mesh.ReportEvery
 	overdue := age - extra
@@ -506,8 +507,8 @@ func reportAge(age, every, downFor time.Duration) time.Duration {
 	return max(mesh.Silence(age, every), overdue)
 }
 
-// hasEnded reports whether the holder has reported a lease as ended for good.
-func (o *HostReports) hasEnded(l topology.Lease) bool {
+// leaseReportedEnded reports whether the holder has reported a lease as ended for good.
+func (o *HostReports) leaseReportedEnded(l topology.Lease) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	r, ok := o.byHost[l.Host]

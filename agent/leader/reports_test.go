@@ -71,7 +71,7 @@ func TestStalledLeaderMarksNoHostSilent(t *testing.T) {
 	}
 	look := func(after time.Duration) (ill int, settled bool) {
 		now = now.Add(after)
-		o.noteRunning(now)
+		o.resetIfLeaderStalled(now)
 		obs := o.observe(roster, members, now)
 		for _, h := range obs.Hosts {
 			if unhealthy(h) {

@@ -8,16 +8,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// selectionTimes records when each port of an app last had a copy that a check selects to serve it.
-type selectionTimes map[appPort]time.Time
+// lastSelectedByPort records, for each port of an app, when it last had a selected copy: one that passes the port's role check
+// and so gets its connections.
+type lastSelectedByPort map[appPort]time.Time
 
 type appPort struct{ app, port string }
 
-// maxSelections limits the entries of a selectionTimes map, which outlive their apps. A full map is cleared; the next
+// maxSelections limits the entries of a lastSelectedByPort map, which outlive their apps. A full map is cleared; the next
 // reports restore the current entries.
 const maxSelections = 1 << 14
 
-func (s selectionTimes) note(copies []api.CopyReport, now time.Time) {
+func (s lastSelectedByPort) note(copies []api.CopyReport, now time.Time) {
 	for i := range copies {
 		for _, port := range copies[i].Selected.Ports() {
 			if len(s) >= maxSelections {

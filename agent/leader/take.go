@@ -15,9 +15,9 @@ import (
 // stopPermitValidity is how long after its request a host may begin to stop a copy under the leader's permit.
 const stopPermitValidity = 3 * time.Second
 
-// stopPermits remembers the copies that reflexes have a permit to stop under update.min_ready, until the reports of
-// their hosts must show the stop. These permits are not in the log, so a new leader waits until those of the previous
-// one have expired. It is safe for concurrent use.
+// stopPermits remembers the ready copies that the leader has allowed a reflex to stop without violating update.min_ready. It
+// keeps each one until the host's reports must show the stop. The permits are not in the Raft log, so a new leader waits
+// until those of the previous one have expired. It is safe for concurrent use.
 type stopPermits struct {
 	requests chan stopRequest // the leader's loop answers these between two decisions
 
@@ -28,7 +28,7 @@ type stopPermits struct {
 
 type stopRequest struct {
 	key     topology.CopyKey
-	refusal chan string // buffered
+	refusal chan string // capacity 1; receives the reason for a refusal, or "" if the stop is permitted
 }
 
 func (t *stopPermits) beginTerm(now time.Time) {
@@ -81,9 +81,9 @@ func (l *Leader) permitStop(ctx context.Context, state *topology.State, a api.Ac
 // decision and no other host's request counts on that copy meanwhile.
 func (l *Leader) answerStopRequest(state *topology.State, ask stopRequest) {
 	why := "the planner of the leader has failed"
-	// The guard reports a panic.
+	// The error is ignored because the guard itself reports a panic.
 	_ = l.cfg.Guard.Do(partPlanner, state, func() { why = planner.Needed(state, l.Observations(state), ask.key) })
-	if why == "" { // the permit may expire then: the copies of a host that misses two reports count as down anyway
+	if why == "" { // within three heartbeats the host reports the stop, or its copies count as down anyway
 		l.stopPermits.add(ask.key, time.Now().Add(stopPermitValidity+3*l.cfg.Mesh.Pace.Heartbeat()))
 	}
 	ask.refusal <- why

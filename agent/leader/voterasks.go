@@ -10,33 +10,33 @@ const (
 	maxAskDelay   = 5 * time.Minute
 )
 
-// voterAsks remembers which hosts the leader has asked to start or stop their Raft server. A host that does not comply
+// voterRequestBackoff remembers which hosts the leader has asked to start or stop their Raft server. A host that does not comply
 // is asked again with exponential back-off, and is passed over as a candidate meanwhile. It is safe for concurrent
 // use.
-type voterAsks struct {
+type voterRequestBackoff struct {
 	mu    sync.Mutex
-	hosts map[string]voterAsk
+	hosts map[string]voterRequestRecord
 }
 
-type voterAsk struct {
+type voterRequestRecord struct {
 	run    bool
 	times  int
 	last   time.Time
 	failed time.Time // since when requests have failed; zero if the last one succeeded
 }
 
-func (a voterAsk) nextAskAt() time.Time {
+func (a voterRequestRecord) nextAskAt() time.Time {
 	return a.last.Add(min(firstAskDelay<<min(a.times-1, 10), maxAskDelay))
 }
 
 // shouldAsk reports whether to ask a host now, and records the request. The back-off resets when a
 // host returns to gossip.
-func (v *voterAsks) shouldAsk(host string, run bool, alive, now time.Time) bool {
+func (v *voterRequestBackoff) shouldAsk(host string, run bool, alive, now time.Time) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a, asked := v.hosts[host]
 	if !asked || a.run != run || alive.After(a.last) {
-		a = voterAsk{run: run}
+		a = voterRequestRecord{run: run}
 	} else if now.Before(a.nextAskAt()) {
 		return false
 	}
@@ -46,7 +46,7 @@ func (v *voterAsks) shouldAsk(host string, run bool, alive, now time.Time) bool 
 }
 
 // recordAnswer records whether the host has answered.
-func (v *voterAsks) recordAnswer(host string, ok bool, now time.Time) {
+func (v *voterRequestBackoff) recordAnswer(host string, ok bool, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a, asked := v.hosts[host]
@@ -63,7 +63,7 @@ func (v *voterAsks) recordAnswer(host string, ok bool, now time.Time) {
 
 // failingSince returns since when a host has failed to answer the leader's requests. It returns zero if the next request is
 // due, or the host has complied.
-func (v *voterAsks) failingSince(host string, runs bool, alive, now time.Time) time.Time {
+func (v *voterRequestBackoff) failingSince(host string, runs bool, alive, now time.Time) time.Time {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a := v.hosts[host]
@@ -74,7 +74,7 @@ func (v *voterAsks) failingSince(host string, runs bool, alive, now time.Time) t
 }
 
 // forget drops the hosts for which keep returns false.
-func (v *voterAsks) forget(keep func(host string) bool) {
+func (v *voterRequestBackoff) forget(keep func(host string) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for host := range v.hosts {

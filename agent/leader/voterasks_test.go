@@ -11,7 +11,7 @@ import (
 // answer is asked at growing intervals, is passed over in between, and is never given up.
 func TestSilentHostIsAskedLessAndLess(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		v := voterAsks{hosts: map[string]voterAsk{}}
+		v := voterRequestBackoff{hosts: map[string]voterRequestRecord{}}
 		now := time.Unix(1000, 0)
 		alive, last, pause := now, time.Time{}, time.Duration(0)
 		for range rapid.IntRange(1, 2000).Draw(t, "seconds") {

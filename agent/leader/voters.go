@@ -37,7 +37,7 @@ type voterManager struct {
 	log       *slog.Logger
 	nextCheck time.Time
 	calls     sync.WaitGroup // requests in flight
-	asks      voterAsks
+	asks      voterRequestBackoff
 	ports     *closedPorts
 	cordoned  []string             // cordoned hosts, which do not lead if another host can
 	unfit     map[string]time.Time // since when the mesh port is blocked to or from a host
@@ -122,7 +122,7 @@ func hostsOf(servers []string, candidates []consensus.Candidate) string {
 func (k *voterManager) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
 	all := k.pool.Members()
 	members := mesh.ByName(all)
-	k.unfit = memberSince(k.unfit, k.ports.unfitVoters(all, now), now)
+	k.unfit = updateFirstSeenTimes(k.unfit, k.ports.hostsWithBlockedMeshPort(all, now), now)
 	keys := k.tags.Snapshot()[mesh.TagSecretKeys]
 	maintenance := state.Maintenance()
 
@@ -133,10 +133,10 @@ func (k *voterManager) candidates(state *topology.State, servers []consensus.Pee
 		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
-		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag is at the first level
+		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest feature level
 		id := mesh.ServerOf(m, h.ID)
-		if state.Level() >= topology.AccessLevel && hasUnprovableID(id, servers) {
-			level = 0 // the host is then asked to stop that server, and may start another
+		if state.Level() >= topology.AccessLevel && isUnlistedLegacyServer(id, servers) {
+			level = 0 // level 0 makes the leader stop this Raft server; the host may then start a new one
 		}
 		out = append(out, consensus.Candidate{
 			ID:    id,
@@ -152,14 +152,14 @@ func (k *voterManager) candidates(state *topology.State, servers []consensus.Pee
 	return out
 }
 
-// hasUnprovableID reports whether a Raft server is outside the configuration and has an ID that names no host. Such a
-// server's log is empty or old, so it might be unable to prove its identity.
-func hasUnprovableID(id string, servers []consensus.Peer) bool {
+// isUnlistedLegacyServer reports whether a Raft server has an old-style ID, which contains no host ID, and is not in the Raft
+// configuration. Such a server must authenticate with the CA key from its log, and its log may be too old or empty for that.
+func isUnlistedLegacyServer(id string, servers []consensus.Peer) bool {
 	return id != "" && consensus.HostOf(id) == "" && !slices.ContainsFunc(servers, func(p consensus.Peer) bool { return p.ID == id })
 }
 
-// memberSince returns since when each host of set has been in it, given the previous result.
-func memberSince(since map[string]time.Time, set map[string]bool, now time.Time) map[string]time.Time {
+// updateFirstSeenTimes returns since when each host of set has been in it, given the previous result.
+func updateFirstSeenTimes(since map[string]time.Time, set map[string]bool, now time.Time) map[string]time.Time {
 	out := make(map[string]time.Time, len(set))
 	for host := range set {
 		if out[host] = now; !since[host].IsZero() {
