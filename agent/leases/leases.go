@@ -20,7 +20,7 @@ type Book struct {
 
 type renewal struct {
 	token, index uint64
-	loggedAt     time.Duration // when the leader learned of the entry at index
+	loggedAt     time.Duration // when the leader learned of the last renewal that is in the Raft log
 	at           time.Duration // when the leader learned of the last renewal, in the log or by Extend
 }
 
@@ -47,9 +47,9 @@ func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topol
 // Extend renews a lease in the leader's memory, without a log entry. The leader must then confirm its term before it
 // answers the holder. inherited is the end of the log when the leader's term began.
 //
-// Extend returns false if the renewal needs a log entry. That is so if a grant to another host may be under way, which
-// only an entry can prevent: after the grace period, and before the first logged renewal of this term. It is also so
-// if the last entry is older than logEvery, unless logEvery is 0.
+// Extend returns false if the renewal needs a log entry. Only an entry can prevent a grant to another host, and such a grant
+// may be under way in two cases: the grace period has passed, or this term has not logged a renewal yet. An entry is also
+// needed if the last one is older than logEvery, unless logEvery is 0.
 func (b *Book) Extend(l topology.Lease, inherited uint64, logEvery, now time.Duration) bool {
 	r := b.seen[l.App]
 	if r.token != l.Token || r.index <= max(inherited, l.Token) || now-r.at >= l.Timers.Grace || logEvery > 0 && now-r.loggedAt >= logEvery {
@@ -93,8 +93,8 @@ type Tick struct {
 	// and forget its deadline, before it calls Tick again. The other fields are unset.
 	Paused bool
 	Ask    []topology.LeaseRef // the leases to renew now
-	Sent   Sent                // identifies the request that renews Ask
-	Next   time.Duration       // the longest delay until the next Tick; 0 means only when the leases change
+	Sent   Sent                // identifies the request that renews the leases in Ask; pass it to Holder.Deadline
+	Next   time.Duration       // longest delay until the next call of Tick; 0 if none is needed until the leases change
 }
 
 // Tick decides which of the held leases to renew. Call it when Tick.Next has passed or the leases have changed. Read

@@ -6,17 +6,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// LoanBook records when a leader learned of each charge of the action budget (S7), called a loan, to find the budget
-// tokens that are free again. It is not safe for concurrent use.
+// LoanBook records when a leader learned of each loan, which is a grant of tokens from the action budget (S7) to a host.
+// From those times it finds the tokens that are free again. It is not safe for concurrent use.
 type LoanBook struct {
 	seen map[loanKey]time.Duration
 }
 
-// loanKey identifies a charge of the action budget together with its settlement, because a settlement restarts the
-// wait.
+// loanKey identifies a grant of budget tokens. The key changes when the host settles the grant (reports how many tokens it
+// spent), because that restarts the wait until the tokens are free.
 type loanKey struct{ id, settled uint64 }
 
-// TakeOffice resets the book for a new term of the leader: every loan counts as made, or settled, now.
+// TakeOffice resets the book when this host becomes leader, so that the wait for every loan's tokens starts again from now.
 func (b *LoanBook) TakeOffice() { b.seen = nil }
 
 // Look records new loans, and returns the IDs of those whose budget tokens are free again, in rising order. Tokens are
