@@ -27,7 +27,7 @@ type AssignmentWaits struct {
 
 type assignmentWait struct {
 	host string
-	at   Mark // the position of the assignments that the read has seen; guarded by AssignmentWaits.mu
+	at   Mark // version of the assignments that this read has seen; guarded by AssignmentWaits.mu
 	wake chan struct{}
 }
 
@@ -68,20 +68,20 @@ func (w *AssignmentWaits) wakeReadsWithChanges(node *consensus.Node) uint64 {
 	defer w.mu.Unlock()
 	state := node.State()
 	for one := range w.waiting {
-		if assignmentsMarkOf(state, one.host) != one.at {
+		if assignmentsVersionOf(state, one.host) != one.at {
 			wakeup.Send(one.wake)
 		}
 	}
 	return state.Revision()
 }
 
-// register returns the current state, and arranges for one to be woken once its host's assignments differ from those in
-// that state.
+// register returns the current state and registers a waiting read. The read is woken once its host's assignments differ from
+// those in the returned state.
 func (w *AssignmentWaits) register(node *consensus.Node, one *assignmentWait) *topology.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	state := node.State()
-	one.at, w.waiting[one] = assignmentsMarkOf(state, one.host), true
+	one.at, w.waiting[one] = assignmentsVersionOf(state, one.host), true
 	return state
 }
 
@@ -91,7 +91,7 @@ func (w *AssignmentWaits) unregister(one *assignmentWait) {
 	delete(w.waiting, one)
 }
 
-func assignmentsMarkOf(state *topology.State, host string) Mark {
+func assignmentsVersionOf(state *topology.State, host string) Mark {
 	era, index := topology.AssignmentsIndex(state, host)
 	return Mark{era, index}
 }
@@ -108,13 +108,13 @@ func (w *AssignmentWaits) Await(ctx context.Context, node *consensus.Node, read 
 		moved := node.Leadership()
 		st := node.Status()
 		state := w.register(node, one)
-		at := assignmentsMarkOf(state, read.Host)
+		at := assignmentsVersionOf(state, read.Host)
 		assigned, gone := state.Farewell(read.HostID)
 		if gone {
 			at = Mark{assigned.Era, assigned.Index}
 		}
 
-		newer := at.Index > 0 && read.After.before(at) // 0: the host is not on the roster, or not yet
+		newer := at.Index > 0 && read.After.before(at) // index 0 means that the state does not list the host, at least not yet
 		switch {
 		case !newer && !FreshVoter(st):
 			return assigned, api.Errorf(api.CodeNoLeader, "read assignments at %s: it lost contact with the leader", w.raft.host)

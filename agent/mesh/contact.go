@@ -13,11 +13,11 @@ import (
 // the report loop searches for the leader. It is safe for concurrent use.
 type Contact struct {
 	pace    Pace
-	doubted chan struct{} // cap 1
+	doubted chan struct{} // capacity 1; signalled when a blocking read has failed
 
 	mu       sync.Mutex
 	reported time.Time     // when a leader last received a report
-	every    time.Duration // the report interval that was agreed then
+	every    time.Duration // the report interval that the leader set in its last answer
 	restored chan struct{} // closed at the next report that a leader receives
 }
 
@@ -25,8 +25,8 @@ func newContact(pace Pace) *Contact {
 	return &Contact{pace: pace, doubted: make(chan struct{}, 1), every: ReportEvery, restored: make(chan struct{})}
 }
 
-// Reported records that a leader has received a report of this host, directly or relayed, and
-// expects the next one after every.
+// Reported records that a leader has received a report of this host, directly or relayed. every is the interval until the
+// next report is due.
 func (c *Contact) Reported(every time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,8 +43,8 @@ func (c *Contact) Holds() bool {
 	return !c.reported.IsZero() && Reports(Silence(time.Since(c.reported), c.every))
 }
 
-// Overdue scales the time silent, for which the leader has not answered, to a small mesh. It subtracts the amount by
-// which this host's report interval exceeds ReportEvery.
+// Overdue converts silent, the time since the leader last answered, for thresholds that assume a small mesh. It subtracts
+// the amount by which this host's report interval exceeds ReportEvery.
 func (c *Contact) Overdue(silent time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,8 +62,8 @@ func (c *Contact) ReadWait() time.Duration {
 // before the next heartbeat.
 func (c *Contact) Doubted() <-chan struct{} { return c.doubted }
 
-// AwaitRetry waits before a failed blocking read is retried. It waits for least. In a larger mesh it also waits until a
-// report reaches the leader, or the longest retry pause has passed.
+// AwaitRetry waits before a failed blocking read is retried; least is the minimum wait. In a larger mesh it goes on waiting
+// until a report reaches the leader, or the longest retry pause has passed.
 func (c *Contact) AwaitRetry(ctx context.Context, least time.Duration) {
 	c.mu.Lock()
 	restored := c.restored

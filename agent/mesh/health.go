@@ -12,12 +12,12 @@ const (
 	// ReportEvery is the shortest heartbeat interval: how often a host of a small mesh reports when nothing changes. One
 	// late report does not count as missed. See Pace.Heartbeat.
 	ReportEvery = 2 * time.Second
-	// MissedReport is the Silence at which a host counts as silent.
+	// MissedReport is the age of a host's last report, as scaled by Silence, at which the host counts as silent.
 	MissedReport = topology.MissedReport
 )
 
-// Silence returns the age of a host's last report, shortened by the ratio of ReportEvery to the host's own interval, every.
-// Hosts of a large mesh report less often, and all thresholds assume ReportEvery.
+// Silence scales the age of a host's last report so that it can be compared with fixed thresholds. The thresholds assume the
+// report interval ReportEvery, but hosts of a large mesh use a longer one (every). The age is shortened in proportion.
 func Silence(age, every time.Duration) time.Duration {
 	if every <= ReportEvery {
 		return age
@@ -25,7 +25,8 @@ func Silence(age, every time.Duration) time.Duration {
 	return time.Duration(float64(age) * float64(ReportEvery) / float64(every))
 }
 
-// Reports reports whether a host still counts as reporting, given the Silence of its last report.
+// Reports reports whether a host still counts as reporting. silence is the age of its last report, as scaled by the function
+// Silence.
 func Reports(silence time.Duration) bool { return silence < MissedReport }
 
 // Suspect reports whether a host has stopped reporting although gossip sees it alive. That stands in for memberlist's
@@ -38,7 +39,7 @@ func Suspect(o topology.HostObs) bool {
 // records whether the gate is shut, and for how long it could have opened. It outlives leadership terms.
 type FailureGate struct {
 	Shut      bool
-	calmSince time.Time       // since when few enough hosts have looked unhealthy; zero while too many do
+	calmSince time.Time       // when the number of unhealthy hosts fell low enough to open the gate; zero if it has not
 	unhealthy map[string]bool // ids of the hosts that have looked unhealthy since the gate shut
 }
 
@@ -63,7 +64,7 @@ func (g *FailureGate) Pardon(hosts int, removed func(hostID string) bool) {
 	}
 }
 
-// CalmFor returns for how long few enough hosts have looked unhealthy.
+// CalmFor returns how long the number of unhealthy hosts has been low enough for the gate to open, or 0 if it is not.
 func (g *FailureGate) CalmFor(now time.Time) time.Duration {
 	if g.calmSince.IsZero() {
 		return 0
@@ -71,7 +72,7 @@ func (g *FailureGate) CalmFor(now time.Time) time.Duration {
 	return now.Sub(g.calmSince)
 }
 
-// Update records the result of one observation.
+// Update records whether the gate is shut, and whether the number of unhealthy hosts is low enough for it to open (calm).
 func (g *FailureGate) Update(shut, calm bool, now time.Time) {
 	if g.Shut = shut; !shut {
 		g.unhealthy = nil

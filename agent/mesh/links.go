@@ -24,7 +24,7 @@ type Links struct {
 	net    Dialer
 	HTTP   *http.Transport
 	Bulk   *http.Transport   // for packages, on separate connections so that no urgent request queues behind them
-	silent unresponsiveAddrs // for hosts that cannot be reached
+	silent unresponsiveAddrs // addresses that have not answered lately, which get a short dial timeout
 
 	workers, workersBulk *http.Transport // like HTTP and Bulk, for requests to workers
 	// Refuse returns an error for a remote host that must not be used. If it is nil, any member is accepted.
@@ -65,7 +65,8 @@ func (l *Links) newTransport() *http.Transport {
 	t.ResponseHeaderTimeout = 45 * time.Second
 	// An idle connection wakes both sides with pings until it is closed.
 	t.IdleConnTimeout = 15 * time.Second
-	// Where reports use this transport, their answers prove liveness: no ping is sent between them.
+	// The ping delay is longer than the report interval, so a connection that carries reports needs no pings: the answers
+	// show that it is alive.
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: ReportEvery + 300*time.Millisecond, PingTimeout: 1500 * time.Millisecond}
 	return t
 }

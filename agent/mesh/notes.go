@@ -26,7 +26,7 @@ type Notes struct {
 	changed chan<- struct{} // cap 1: signalled when the notes change
 
 	mu    sync.Mutex
-	notes map[string][]api.Note // by the part that set them
+	notes map[string][]api.Note // keyed by the part of the agent that set the notes, such as "disk"
 }
 
 // NewNotes returns empty Notes that signal each change on changed.
@@ -46,7 +46,7 @@ func (n *Notes) Set(kind api.TroubleKind, part, text string) {
 	}
 }
 
-// Replace is Set for a part with any number of notes.
+// Replace replaces all notes of one part of the agent. It is like Set, but takes any number of notes.
 func (n *Notes) Replace(part string, notes ...api.Note) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,7 +75,7 @@ func (n *Notes) All() (out []api.Note) {
 	return out
 }
 
-// List returns the texts of All.
+// List returns the texts of all notes, in the same order as All.
 func (n *Notes) List() []string { return NoteTexts(n.All()) }
 
 // NoteTexts returns the texts of notes.

@@ -3,8 +3,8 @@ package mesh
 import "time"
 
 const (
-	// heartbeatPerHost, times the number of hosts, is the report interval. That limits a whole mesh to 100 reports a
-	// second, up to the interval slowHeartbeat. A longer one would delay the recovery from a lost host too much.
+	// heartbeatPerHost times the number of hosts is the report interval, which limits a whole mesh to 100 reports a second.
+	// The interval is capped at slowHeartbeat, because a longer one would delay the recovery from a lost host too much.
 	heartbeatPerHost = 10 * time.Millisecond
 	slowHeartbeat    = 30 * time.Second
 	// MaxHeartbeat bounds the time between two reports, whatever a host or a leader asks for.
@@ -22,7 +22,7 @@ const (
 // that the leader's load stays bounded. They also grow with this host's slowdown, the factor by which it is overloaded.
 type Pace struct {
 	Hosts    func() int
-	Slowdown func() int // see overload.Meter
+	Slowdown func() int // returns the factor by which this host is overloaded, 1 if it is not; see overload.Meter
 }
 
 // Stretch returns d times this host's current slowdown factor.

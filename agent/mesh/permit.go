@@ -23,8 +23,8 @@ func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse,
 	}
 
 	permit := api.Permit{ValidMS: loan.TimeMS, Hosts: loan.Hosts}
-	// An action that the host performs needs a Raft entry only during its rule's staged rollout, to order the action
-	// against the end of that rollout.
+	// An action that the host performs itself needs no Raft entry, unless its rule is being rolled out in stages. Then the
+	// entry fixes whether the action came before or after the end of the rollout.
 	if a.Op == api.ActNote && a.Stage == 0 {
 		return permit, nil
 	}
@@ -33,7 +33,7 @@ func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse,
 	if err = act(a, "act/"+a.Host+"/"+req.Key); err == nil {
 		return permit, nil
 	}
-	if Refused(err) { // if this fails too, the token returns when it expires
+	if Refused(err) { // give the token back; if that call fails, the token is freed when it expires
 		_, _ = lend(api.LoanRequest{Host: a.Host, Boot: req.Boot, Settled: []api.SettledLoan{{ID: loan.ID}}})
 	}
 	return api.Permit{}, err

@@ -16,11 +16,11 @@ import (
 
 // The timing of port probes.
 const (
-	TryTimeout = 2 * time.Second // for one port to answer
-	roundGap   = time.Second     // minimum between two rounds of probes
+	TryTimeout = 2 * time.Second // how long a probed port has to answer
+	roundGap   = time.Second     // minimum time between two rounds of probes
 	RecheckGap = 10 * time.Second
 
-	roundGapPerHost = 20 * time.Millisecond // minimum pause for each host of the mesh, since each round sorts all hosts again
+	roundGapPerHost = 20 * time.Millisecond // minimum time between rounds, per host of the mesh, since each round sorts all hosts
 )
 
 // PortProber probes the ports of other hosts, as package reach plans it. The leader compares
@@ -33,8 +33,8 @@ type PortProber struct {
 	pace              Pace
 	log               *slog.Logger
 	changed           chan<- struct{}   // cap 1: signalled when the result changes
-	wake              chan struct{}     // cap 1
-	onMeshPortFailure func(host string) // see NewPortProber
+	wake              chan struct{}     // capacity 1; signals Run that a probe may be due earlier
+	onMeshPortFailure func(host string) // called after each failed probe of a host's mesh port
 	calls             sync.WaitGroup
 
 	mu          sync.Mutex
@@ -118,7 +118,7 @@ func (r *PortProber) probe(ctx context.Context, t reach.Try, to gossip.Member) {
 	changed, missed := r.book.Note(t, err == nil, time.Now())
 	r.mu.Unlock()
 	if err != nil {
-		wakeup.Send(r.wake) // it is due again soon
+		wakeup.Send(r.wake) // a failed probe is repeated soon, so Run must reschedule
 	}
 	if err != nil && t.Port == reach.Mesh {
 		r.onMeshPortFailure(t.Host)

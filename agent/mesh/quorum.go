@@ -124,7 +124,7 @@ func (r *Router) QuorumGone() bool {
 		return false
 	}
 
-	servers, known := r.listServers(topology.New) // the count needs no names
+	servers, known := r.listServers(topology.New) // an empty state will do, because counting the voters needs no host names
 	_, silent := r.Hint.Heard()
 	return quorumOf(servers).Gone() && (known || silent >= LeaderTimeout)
 }

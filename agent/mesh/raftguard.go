@@ -17,13 +17,13 @@ import (
 const (
 	raftCall    = "raft call"
 	raftAnswer  = "raft answer"
-	raftVerdict = "raft verdict" // follows an answer with a Tail
+	raftVerdict = "raft verdict" // says whether the peer's log has diverged; sent only if its answer had a Tail
 )
 
 // raftHello is the handshake message in which each end of a Raft connection names its server.
 type raftHello struct {
 	Server     string `json:"server"`
-	Recoveries uint64 `json:"recoveries,omitempty"` // of its log, see topology.Recoveries
+	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.Recoveries
 
 	// A caller that is the only voter sets Alone. A non-voter then answers with the Tail of its log, and the caller
 	// tells it whether that log has diverged.
@@ -33,8 +33,8 @@ type raftHello struct {
 
 // raftPeer is the other end of a Raft connection.
 type raftPeer struct {
-	hostID    string // from its certificate
-	server    string // the id that it claims, or that was dialled; empty for a caller of an earlier release
+	hostID    string // host ID from the peer's certificate
+	server    string // Raft server ID that the peer claims or that was dialled; empty if an old release calls
 	provedKey bool   // the peer has proved that it holds the key of the mesh's CA
 	isCaller  bool   // the peer opened the connection
 
@@ -45,16 +45,17 @@ type raftPeer struct {
 type raftAdmissionView struct {
 	requiresProof bool             // every Raft server of the mesh must prove that it holds the CA's key
 	levelUnknown  bool             // this host has neither a log nor assignments, so requiresProof is unknown
-	status        consensus.Status // of its server
+	status        consensus.Status // status of this host's Raft server
 
-	recoveries uint64 // of its log, or of its assignments while the log is empty
+	recoveries uint64 // quorum recoveries in this host's Raft log, or in its assignments if the log is empty
 }
 
 // checkPeer returns an error if a peer may not exchange Raft traffic with this host.
 //
-// A peer that opens a connection leads or campaigns, so it has the log, which contains the CA's key. Proving that key
-// needs no Raft configuration, so it works even if this server's log is empty or old. A peer that is dialled may have no
-// log yet, but its server id names its host. An id from an earlier release does not, but such a server has the key.
+// A peer that opens a connection is a leader or a candidate, so it has the log and must prove that it holds the CA key
+// stored there. That proof needs no Raft configuration, so it works even if this server's log is empty or old. A peer that
+// this host dials may have no log yet; it is identified by the host ID within its server ID. A server ID from an earlier
+// release contains no host ID, but such a server has the CA key.
 func (v raftAdmissionView) checkPeer(p raftPeer) error {
 	host := consensus.HostOf(p.server)
 	switch {
@@ -177,7 +178,7 @@ func (r *Roster) handshakeOutboundRaft(conn *tls.Conn, server string) (p raftPee
 	}
 
 	v := r.raftAdmissionView()
-	v.status = consensus.Status{} // raft chose the server, and may have to notify it of its removal
+	v.status = consensus.Status{} // skip the membership check: Raft may dial a removed server to notify it of its removal
 	return p, v.checkPeer(p)
 }
 

@@ -35,7 +35,7 @@ type RaftPort struct {
 	mux    *trust.Mux
 	links  *Links
 	cur    atomic.Pointer[streamLayer]
-	opened chan struct{} // cap 1: a connection was added to open
+	opened chan struct{} // capacity 1; signals recheckPeers that a connection was opened
 
 	mu   sync.Mutex
 	open map[*raftConn]bool
@@ -107,7 +107,8 @@ func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 	}
 }
 
-// handshake runs the handshake opening with a deadline. It registers the connection on success, and closes it otherwise.
+// handshake calls opening, which exchanges the handshake messages, under a deadline. It registers the connection on success,
+// and closes it otherwise.
 func (d *RaftPort) handshake(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
 	c := &raftConn{Conn: conn, port: d}
 	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(d.links.Slowdown())))

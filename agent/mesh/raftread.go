@@ -46,7 +46,7 @@ func (s *RaftSlot) Settled(ctx context.Context) (*topology.State, error) {
 func (s *RaftSlot) SettledAssignments(ctx context.Context, host string) (topology.HostAssignments, error) {
 	state, err := s.Settled(ctx)
 	node := s.Node()
-	if err == nil && node == nil { // ended meanwhile
+	if err == nil && node == nil { // the Raft server has stopped since the read
 		err = &consensus.NotLeaderError{}
 	}
 	if err != nil {
@@ -85,7 +85,7 @@ func (m Mark) before(n Mark) bool {
 // ParseWait returns how long to hold a blocking read, given its query. That is AssignmentsWait, unless the host asks for
 // longer.
 func ParseWait(q url.Values) time.Duration {
-	seconds, _ := strconv.ParseUint(q.Get("wait"), 10, 16) // hosts of earlier releases send none
+	seconds, _ := strconv.ParseUint(q.Get("wait"), 10, 16) // hosts of earlier releases send no wait parameter
 	return min(max(time.Duration(seconds)*time.Second, AssignmentsWait), AssignmentsWait/ReportEvery*MaxHeartbeat)
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// Recover makes this host's Raft server the only voter, and replaces its log with state. The server's term is higher
-// than term afterwards.
+// Recover makes this host's Raft server the only voter, and replaces its log with state. The server then has a Raft term
+// above the given one.
 func (s *RaftSlot) Recover(ctx context.Context, state *topology.State, term uint64) error {
 	n := s.Node()
 	if n == nil {
@@ -31,8 +31,8 @@ func (s *RaftSlot) Recover(ctx context.Context, state *topology.State, term uint
 	}})
 }
 
-// Superseded reports whether this host's Raft log is obsolete, because it predates the last of the given number of
-// quorum recoveries.
+// Superseded reports whether this host's Raft log is obsolete because the quorum was recovered without it. recoveries is the
+// number of quorum recoveries that the mesh has had.
 func (s *RaftSlot) Superseded(recoveries uint64) bool {
 	n := s.Node()
 	if n == nil || recoveries == 0 {

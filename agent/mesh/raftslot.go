@@ -21,20 +21,20 @@ import (
 // host founds a mesh or the leader asks for one, and stops once it has been removed from the quorum.
 type RaftSlot struct {
 	dir             string
-	watermarkFile   string // see consensus.Config.Watermark
-	supersededFile  string // see RaftConfig
+	watermarkFile   string // records how far the Raft log has reached; see consensus.Config.Watermark
+	supersededFile  string // file that receives the state of a Raft log before a recovery replaces that log
 	host            string
 	hostID          string
-	addr            func() string                // the current advertised address
-	streams         func() consensus.StreamLayer // a fresh one for each server
+	addr            func() string                // returns this host's current advertised address
+	streams         func() consensus.StreamLayer // returns a new stream layer; called once for each Raft server
 	resolve         func(serverID string) (addr string, ok bool)
 	hasLowDiskSpace func(serverID string) bool
-	note            func(text string) // shows why the server is closed; empty clears the note
+	note            func(text string) // sets the host warning that explains why the server is closed; "" clears it
 	committed       func(time.Duration)
 	slowdown        func() int
 	log             *slog.Logger
 
-	mu           sync.Mutex // serialises starting and ending
+	mu           sync.Mutex // serialises starting and stopping the Raft server
 	runEnded     bool       // Run has ended
 	closeErr     error      // why the server is closed; nil unless it has failed
 	cur          atomic.Pointer[consensus.Node]
@@ -49,7 +49,7 @@ type raftStopRequest struct {
 	node   *consensus.Node
 	then   func() error
 	reopen bool       // open the server again afterwards
-	reply  chan error // cap 1
+	reply  chan error // capacity 1; receives the result of the request
 }
 
 // The pause before a failed server is reopened doubles from reopenMin to reopenMax. It is reset once a server has run
@@ -63,15 +63,15 @@ const (
 // RaftConfig configures a RaftSlot. Every field but Committed and Slowdown is required.
 type RaftConfig struct {
 	Dir        string
-	Watermark  string // see consensus.Config
-	Superseded string // the file for the state of a log that a recovery replaces
+	Watermark  string // file that records how far the Raft log has reached; see consensus.Config
+	Superseded string // file that receives the state of a Raft log before a recovery replaces that log
 	Self       *Self
 	Pool       *gossip.Pool
 	Port       *RaftPort
 	Notes      *Notes
 	Moved      func()              // called when a server starts or stops
-	Committed  func(time.Duration) // see consensus.Config
-	Slowdown   func() int          // see consensus.Config
+	Committed  func(time.Duration) // called with the duration of each Raft commit; see consensus.Config
+	Slowdown   func() int          // returns the factor by which this host is overloaded; see consensus.Config
 	Logger     *slog.Logger
 }
 
@@ -147,7 +147,7 @@ func (s *RaftSlot) config() consensus.Config {
 
 // Readdress gives the server, if there is one, this host's new address.
 func (s *RaftSlot) Readdress() {
-	s.mu.Lock() // a server that is being opened has the old address
+	s.mu.Lock() // wait for a server that is being opened, because it has read the old address
 	defer s.mu.Unlock()
 	if n := s.cur.Load(); n != nil {
 		n.SetAddr(s.addr())
@@ -194,7 +194,7 @@ func (s *RaftSlot) Run(ctx context.Context) error {
 			reopenTimer = time.After(wait)
 		}
 		finish := s.stopRequests
-		if len(s.toRun) > 0 { // a stop request may be for the server that is about to run
+		if len(s.toRun) > 0 { // run the pending server first, because a stop request may be meant for it
 			finish = nil
 		}
 

@@ -8,10 +8,10 @@ import (
 
 // The facts that the removal of a host can verify.
 const (
-	ProvedCopies   = "copies"   // none of its copies runs there any more
-	ProvedFiles    = "files"    // their files are removed
-	ProvedPeer     = "peer"     // it has no part in the quorum
-	ProvedIdentity = "identity" // its certificate is refused
+	ProvedCopies   = "copies"   // no copy runs on the removed host any more
+	ProvedFiles    = "files"    // the files of the host's copies are removed
+	ProvedPeer     = "peer"     // the host is no longer in the Raft quorum
+	ProvedIdentity = "identity" // the host's certificate is refused
 )
 
 // Proofs returns the things that were confirmed as gone when a host was removed, such as its copies and its files, and

@@ -17,7 +17,7 @@ type Reported struct {
 	Age time.Duration
 }
 
-// NewReported returns a report that arrived age ago. silence is that age as Silence scales it.
+// NewReported wraps a report with its age. silence is the same age, scaled by the function Silence.
 func NewReported(r api.Report, age, silence time.Duration) Reported {
 	return Reported{report: r, known: true, silence: silence, Age: age}
 }

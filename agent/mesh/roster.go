@@ -66,12 +66,12 @@ func (r *Roster) NotEnrolled(name, id string) string {
 	if node == nil || !FreshVoter(node.Status()) {
 		return ""
 	}
-	return notEnrolled(node.State(), r.self.Name, name, id)
+	return whyNotEnrolled(node.State(), r.self.Name, name, id)
 }
 
-// notEnrolled implements NotEnrolled for a state on the host self. The roster is empty only while self founds the mesh,
-// which takes several commits.
-func notEnrolled(state *topology.State, self, name, id string) string {
+// whyNotEnrolled returns why state does not list the host with the given name and id, or "". self is this host's name. An empty
+// host list is accepted for self, because it occurs only during the several commits with which self founds the mesh.
+func whyNotEnrolled(state *topology.State, self, name, id string) string {
 	h, ok := state.Host(name)
 	switch {
 	case state.MeshID() == "" || name == self && (ok || len(state.Hosts()) == 0):

@@ -8,10 +8,10 @@ import (
 
 func TestFounderIsNoStrangerBeforeItIsEnrolled(t *testing.T) {
 	w := topologytest.NewWorld(t)
-	if own, other := notEnrolled(w.State, "h1", "h1", ""), notEnrolled(w.State, "h1", "h2", ""); own != "" || other == "" {
+	if own, other := whyNotEnrolled(w.State, "h1", "h1", ""), whyNotEnrolled(w.State, "h1", "h2", ""); own != "" || other == "" {
 		t.Errorf("during the founding: the founder %q, another host %q", own, other)
 	}
-	if w.Enrol("h2"); notEnrolled(w.State, "h1", "h1", "") == "" {
+	if w.Enrol("h2"); whyNotEnrolled(w.State, "h1", "h1", "") == "" {
 		t.Error("a host that is off the roster counts itself as a member")
 	}
 }

@@ -26,7 +26,7 @@ type Router struct {
 	links  *Links
 	pace   Pace
 	uplink *leaderUplink
-	logged atomic.Pointer[raftLogStateCache] // see KnownState
+	logged atomic.Pointer[raftLogStateCache] // the state that KnownState last rebuilt from the Raft log
 
 	Hint    LeaderHint
 	Contact *Contact
@@ -151,8 +151,8 @@ func (r *Router) InTurn(ctx context.Context, each time.Duration, ask func(ctx co
 type LeaderHint struct {
 	mu     sync.Mutex
 	last   string               // mesh address that last answered as leader
-	at     time.Time            // when one last did
-	misses map[string]time.Time // when an address last proved not to lead
+	at     time.Time            // when a leader last answered
+	misses map[string]time.Time // when each address last turned out not to be the leader
 }
 
 // Set records that addr has answered as the leader.

@@ -17,7 +17,7 @@ const (
 // long. It is safe for concurrent use.
 type unresponsiveAddrs struct {
 	mu     sync.Mutex
-	silent map[string]time.Time // since when
+	silent map[string]time.Time // when each address was found unresponsive
 }
 
 // dial connects to addr. It waits at most silentDialTimeout if addr has not answered lately.

@@ -12,20 +12,20 @@ import (
 
 // The gossip tags by which a host advertises how it is reached.
 const (
-	TagHostID     = "id"   // made at enrolment
+	TagHostID     = "id"   // the host's ID, created when it joins the mesh
 	TagMesh       = "api"  // mesh port, host:port
 	TagRaftID     = "raft" // id of the host's Raft server, while it runs one
-	TagLeader     = "lead" // the term, while the host leads
-	TagRecoveries = "rec"  // see topology.Recoveries; while the host leads, and unless it is 0
-	TagNATS       = "nats" // client URL of an embedded server
+	TagLeader     = "lead" // the Raft term; set only while the host is the leader
+	TagRecoveries = "rec"  // number of quorum recoveries (topology.Recoveries); set only by a leader, and if above 0
+	TagNATS       = "nats" // client port of the host's embedded NATS server
 	TagCluster    = "natsc"
-	TagStream     = "js"    // set: nats_stream is on
+	TagStream     = "js"    // present if the setting nats_stream is on
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
-	TagLevel      = "level" // see topology.Level
-	TagVersion    = "v"     // of the agent, for people; agents of earlier releases have none
-	TagSecretKeys = "sk"    // a digest of the keys of secrets that the log refers to and the host has
+	TagLevel      = "level" // the feature level that the agent supports; see topology.Level
+	TagVersion    = "v"     // the agent's version, for display only; agents of earlier releases omit it
+	TagSecretKeys = "sk"    // digest of the secret-encryption keys that this host has, among those the Raft log names
 	TagNotified   = "ntf"   // set while the host has notified a webhook of a lost leader, but not yet of its return
-	TagWorker     = "wk"    // set: the host is a worker, see IsWorker
+	TagWorker     = "wk"    // present if the host is a worker; see IsWorker
 	TagCordon     = "cor"   // a topology.Cordon, while the host is out of service
 	TagTried      = "try"   // set if its NATS ports may be probed with an empty connection; older agents log that as an error
 )

@@ -15,7 +15,7 @@ type leaderUplink struct {
 	transport *http.Transport
 
 	mu  sync.Mutex
-	cur *uplinkConn // nil: none
+	cur *uplinkConn // the current connection or connection attempt; nil if there is none
 }
 
 // uplinkConn is one attempt to connect to the leader. It outlives the request that started it, so that a slow handshake
@@ -58,7 +58,7 @@ func (u *leaderUplink) connect(addr string) *uplinkConn {
 	case u.cur == nil:
 		ctx, cancel := context.WithCancel(context.Background())
 		c := &uplinkConn{addr: addr, cancel: cancel, dialed: make(chan struct{})}
-		go func() { // closeIf joins it
+		go func() { // closeIf waits for this goroutine
 			defer close(c.dialed)
 			c.conn, c.err = u.transport.NewClientConn(ctx, "https", addr)
 			c.at = time.Now()
@@ -84,7 +84,7 @@ func (u *leaderUplink) closeIf(matches func(*uplinkConn) bool) {
 	u.mu.Unlock()
 	c.cancel()
 	if <-c.dialed; c.err == nil {
-		_ = c.conn.Close() // it is of no use either way
+		_ = c.conn.Close() // the connection is discarded even if Close fails
 	}
 }
 

@@ -33,7 +33,8 @@ func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, hears []s
 	return peer.Host, SensedEvents(r.assignments.Current()), true
 }
 
-// SensedEvents returns the patterns of all senses that listen to events. Every host has the same senses.
+// SensedEvents returns the event patterns that the senses (the inputs of reflex conditions) subscribe to. The result is the
+// same on every host.
 func SensedEvents(held topology.HostAssignments) (patterns []string) {
 	for _, s := range held.Senses {
 		patterns = append(patterns, s.Events...)
@@ -41,12 +42,13 @@ func SensedEvents(held topology.HostAssignments) (patterns []string) {
 	return patterns
 }
 
-// To returns a client of one host, which may be a worker, unlike with Client. Use it only for requests about that host.
+// To returns an API client for the host m. Unlike Client, it also connects to workers. Use it only for requests about that
+// host.
 func (l *Links) To(m gossip.Member) *api.Client {
 	return api.New("https://"+m.Tags[TagMesh], l.HTTPTo(m), m.Tags[TagMesh])
 }
 
-// HTTPTo returns the transport of To.
+// HTTPTo returns the HTTP transport for requests to the host m, which may be a worker.
 func (l *Links) HTTPTo(m gossip.Member) http.RoundTripper {
 	if IsWorker(m) {
 		return workerRoundTripper{l.workers, m}
