@@ -161,7 +161,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 
 	s := c.host.Snapshot()
 	emit(buildInfo, 1, c.version)
-	emit(inMesh, oneIf(s != nil))
+	emit(inMesh, boolToFloat(s != nil))
 	if s == nil {
 		return
 	}
@@ -192,10 +192,10 @@ func collectHost(emit emitFunc, s *Snapshot) {
 		emit(members, float64(n), string(state))
 	}
 
-	emit(hasLeader, oneIf(s.HasLeader))
-	emit(isLeader, oneIf(s.Leader))
-	emit(isVoter, oneIf(s.Voter))
-	emit(frozen, oneIf(s.Frozen))
+	emit(hasLeader, boolToFloat(s.HasLeader))
+	emit(isLeader, boolToFloat(s.Leader))
+	emit(isVoter, boolToFloat(s.Voter))
+	emit(frozen, boolToFloat(s.Frozen))
 	emit(frozenApps, float64(s.FrozenApps))
 	emit(certExpiry, float64(s.CertExpires.Unix()))
 	emit(unsentEvents, float64(s.UnsentEvents))
@@ -207,7 +207,7 @@ func collectHost(emit emitFunc, s *Snapshot) {
 
 func collectCopy(emit emitFunc, c Copy) {
 	labels := []string{c.App, strconv.Itoa(c.N)}
-	emit(copyReady, oneIf(c.Ready), labels...)
+	emit(copyReady, boolToFloat(c.Ready), labels...)
 	emit(copyRestarts, float64(c.Restarts), labels...)
 	if !c.Started.IsZero() {
 		emit(copyStart, float64(c.Started.UnixMilli())/1e3, labels...)
@@ -238,17 +238,17 @@ func (c *collector) collectTraffic(ch chan<- prometheus.Metric, emit emitFunc, t
 
 func collectMesh(emit emitFunc, m *Mesh) {
 	for name, alive := range m.Hosts {
-		emit(hostAlive, oneIf(alive), name)
+		emit(hostAlive, boolToFloat(alive), name)
 	}
 
 	emit(voters, float64(m.HealthyVoters), "healthy")
 	emit(voters, float64(m.UnhealthyVoters), "unhealthy")
-	emit(gateClosed, oneIf(m.GateClosed))
+	emit(gateClosed, boolToFloat(m.GateClosed))
 	for _, a := range m.Addresses {
-		emit(addressHeld, oneIf(a.Host != ""), a.Address)
+		emit(addressHeld, boolToFloat(a.Host != ""), a.Address)
 	}
 	for _, c := range m.BackupChores {
-		emit(choreTrouble, oneIf(c.Trouble()), c.Target, string(c.Kind))
+		emit(choreTrouble, boolToFloat(c.Trouble()), c.Target, string(c.Kind))
 		if !c.Done.IsZero() {
 			emit(choreDone, float64(c.Done.Unix()), c.Target, string(c.Kind))
 		}
@@ -257,7 +257,7 @@ func collectMesh(emit emitFunc, m *Mesh) {
 	collectCertificates(emit, m.Apps)
 	collectTroubles(emit, m.Verdict.All)
 	for set, held := range m.LiveHeld {
-		emit(liveHeld, oneIf(held), set)
+		emit(liveHeld, boolToFloat(held), set)
 	}
 
 	for _, a := range m.Apps {
@@ -266,7 +266,7 @@ func collectMesh(emit emitFunc, m *Mesh) {
 		emit(appState, 1, a.App, string(a.State))
 		emit(appLevel, 1, a.App, string(m.Verdict.AppLevel(a)))
 		for _, d := range a.Data {
-			collectData(emit, d)
+			collectMirrorAndBackup(emit, d)
 		}
 		switch {
 		case a.Rollout == topology.Rollout{}:
@@ -296,29 +296,29 @@ func collectCertificates(emit emitFunc, apps []topology.AppStatus) {
 			if r.TLS != intent.TLSOff && !seen[r.Name] {
 				seen[r.Name] = true
 				emit(routeCertExpiry, float64(r.Until), r.Name)
-				emit(routeCertFails, oneIf(r.Failing != 0), r.Name)
+				emit(routeCertFails, boolToFloat(r.Failing != 0), r.Name)
 			}
 		}
 	}
 }
 
-func collectData(emit emitFunc, d topology.CopyData) {
+func collectMirrorAndBackup(emit emitFunc, d topology.CopyData) {
 	app, n, _ := strings.Cut(d.Copy, "/")
 	if m := d.Mirror; m != nil {
-		emit(mirrorLate, oneIf(m.Late), app, n)
+		emit(mirrorLate, boolToFloat(m.Late), app, n)
 		if !m.Taken.IsZero() {
 			emit(mirrorTaken, float64(m.Taken.UnixMilli())/1e3, app, n)
 		}
 	}
 	if b := d.Backup; b != nil {
-		emit(backupLate, oneIf(b.Late), app, n)
+		emit(backupLate, boolToFloat(b.Late), app, n)
 		if !b.Taken.IsZero() {
 			emit(backupTaken, float64(b.Taken.UnixMilli())/1e3, app, n)
 		}
 	}
 }
 
-func oneIf(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	maxScrapes     = 4  // at the same time; further ones get status 503
-	maxConnections = 64 // open at the same time; further ones wait in the kernel
+	maxScrapes     = 4  // maximum number of concurrent scrapes; further ones get status 503
+	maxConnections = 64 // maximum number of open connections; further ones wait in the kernel
 	ioTimeout      = 10 * time.Second
 	idleTimeout    = 90 * time.Second // longer than the usual intervals of Prometheus
 )

@@ -18,9 +18,9 @@ type Snapshot struct {
 	Mesh      *Mesh // nil unless this host leads and has the reports of the live hosts
 
 	Copies   []Copy
-	Leases   map[string]time.Duration // time left, by app
+	Leases   map[string]time.Duration // time left on each lease that this host holds, by app
 	Reflexes []Reflex
-	Traffic  []api.Traffic // of this host's ingress
+	Traffic  []api.Traffic // request statistics of this host's ingress
 
 	Frozen       bool // the whole mesh is frozen
 	FrozenApps   int  // number of apps that are frozen by name
@@ -36,7 +36,7 @@ type Mesh struct {
 	HealthyVoters   int
 	UnhealthyVoters int
 	GateClosed      bool
-	LiveHeld        map[string]bool // whether the live program of each set has a trouble
+	LiveHeld        map[string]bool // by set of apps: whether the live program that manages the set has a problem
 	BackupChores    []api.BackupChore
 	Addresses       []api.MeshAddress
 	Verdict         health.Verdict
@@ -50,7 +50,7 @@ type Copy struct {
 	Restarts int
 	Started  time.Time // zero: the copy does not run
 
-	Measured   bool // the next two fields are known
+	Measured   bool // whether CPUSeconds and Memory are known
 	CPUSeconds float64
 	Memory     int64
 }

@@ -25,7 +25,7 @@ type Agent struct {
 // scrape path of the ready copies in table. The result is never nil.
 func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetGroup {
 	list := []api.TargetGroup{}
-	private := "" // set to self if its HTTP port is on loopback, so that only its own machine reads the list
+	private := "" // this host's name if it serves the list on loopback, which means Prometheus is local
 	for _, a := range agents {
 		at := a.HTTP
 		switch {
@@ -35,7 +35,7 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 		case a.Name == self:
 			private = self
 		case !a.Addr.IsLoopback():
-			continue // the address would lead Prometheus to its own machine
+			continue // another host's loopback address would lead Prometheus to its own machine
 		}
 		list = append(list, api.TargetGroup{
 			Targets: []string{at.String()}, Labels: map[string]string{"job": agentJob, "mesh": mesh, "host": a.Name},
@@ -58,9 +58,9 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 	return list
 }
 
-// copyAddr returns the address at which Prometheus scrapes a port of a ready copy. A port that listens only on loopback gets
-// its loopback address if the copy uses the host network of the host named private. Otherwise it gets the address of the
-// copy or its host, and shows as down.
+// copyAddr returns the address at which Prometheus scrapes a port of a ready copy. That is normally the address of the copy
+// or of its host. private names the host on which Prometheus runs, if known. A port that listens only on loopback is scraped
+// there if the copy uses that host's network; otherwise the target shows as down.
 func copyAddr(c names.Copy, port, private string) (netip.AddrPort, bool) {
 	number, ok := c.Ports[port] // a copy of an earlier version may lack the port
 	addr := cmp.Or(c.Own, c.Addr)
