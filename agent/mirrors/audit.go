@@ -12,15 +12,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// auditInterval returns the wait before the next audit of a mirror. every is the mirror's round interval, and worked is how
-// long the last audit took. Audits take at most 1/2000 of the time, unless they would be more than a week apart.
+// auditInterval returns the wait before the next audit (checksum comparison) of a mirror. every is the mirror's update
+// interval, and worked is how long the last audit took. The wait is at least 2000 times as long as the audit, but never more
+// than a week.
 func auditInterval(every, worked time.Duration) time.Duration {
 	const day = 24 * time.Hour
 	return min(max(min(30*every, day), 2000*worked), 7*day)
 }
 
-// runAudits compares the mirror's files with the home's checksums again and again, until ctx ends. If it finds damage, it
-// triggers a round that repairs it.
+// runAudits periodically compares the mirror's files with the checksums of the source host, until ctx ends. If it finds
+// damage, it triggers an update of the mirror, which repairs it.
 func (h *holder) runAudits(ctx context.Context) {
 	var at transfer.AuditCursor
 	for delay := auditInterval(h.currentOrder().Mirror.Every.Std(), 0); sleep.For(ctx, delay); {
@@ -30,7 +31,7 @@ func (h *holder) runAudits(ctx context.Context) {
 		if damage, ok := errors.AsType[*transfer.DamageError](err); ok {
 			h.k.cfg.Logger.Warn("a mirror is damaged, and the next round repairs it; check the disk", "copy", h.key.copy.String(), "why", damage.Error())
 			wakeup.Send(h.wakeRounds)
-			at = transfer.AuditCursor{} // that round reads all files
+			at = transfer.AuditCursor{} // start the audit over, because the repairing update reads all files
 		} else if err != nil {
 			h.k.cfg.Logger.Debug("audit a mirror", "copy", h.key.copy.String(), "error", err)
 			if delay = auditInterval(every, 0); errors.Is(err, transfer.ErrBusy) {
@@ -51,7 +52,8 @@ func (h *holder) audit(ctx context.Context, at transfer.AuditCursor) (next trans
 	}
 }
 
-// auditPart audits the next part of the mirror's tree, and advances the cursor. No round runs meanwhile.
+// auditPart audits the next part of the mirror's directory tree, and advances the cursor. The mirror is not updated
+// meanwhile.
 func (h *holder) auditPart(ctx context.Context, at *transfer.AuditCursor) (took time.Duration, err error) {
 	if err := h.lockRounds(ctx); err != nil {
 		return 0, err
@@ -59,7 +61,7 @@ func (h *holder) auditPart(ctx context.Context, at *transfer.AuditCursor) (took 
 	defer h.unlockRounds()
 
 	o := h.currentOrder()
-	if h.k.recoversFrom(o) {
+	if h.k.isMirrorUsedForRecovery(o) {
 		return 0, errRecovering
 	}
 	m, done, err := h.acquireMirror()

@@ -15,16 +15,17 @@ const (
 	retryLater = time.Minute
 )
 
-// backoff computes the waits between the rounds of a mirror.
+// backoff computes the waits between the rounds (updates) of a mirror.
 type backoff struct {
-	cheap, costly time.Duration // the last waits after failures without and with work at the home; 0: none since the last success
+	cheap, costly time.Duration // last retry delays, 0 after a success; costly is for failures that load the source host
 }
 
-// nextWait returns the wait after a round. Rounds normally begin at the interval every, and take at most half of the time.
-// After failures that cost the home work, the wait grows up to that normal wait.
+// nextWait returns the wait after a round (one update of the mirror) that lasted took and ended with err. Rounds normally
+// begin once per interval (every), but run at most half of the time. After failures that put load on the source host, the
+// wait doubles up to that normal wait.
 //
-// first is set if the mirror had no whole state. The first such round transfers all the data, so its duration says nothing
-// about the next round, and the copy has no mirror until one succeeds.
+// first is set if the mirror has never been complete. The first attempt then transfers all the data, so its duration does
+// not lengthen the wait: it says nothing about the next round, and the copy has no mirror until a round succeeds.
 func (b *backoff) nextWait(err error, first bool, took, every time.Duration) time.Duration {
 	if first = first && b.costly == 0; first {
 		took = min(took, every/2)
@@ -35,12 +36,12 @@ func (b *backoff) nextWait(err error, first bool, took, every time.Duration) tim
 	case err == nil:
 		*b = backoff{}
 		return usual
-	case errors.As(err, new(*transfer.EmptiedError)): // the home has read nothing
+	case errors.As(err, new(*transfer.EmptiedError)): // cheap to retry, because the source host has read no data
 		return min(usual, retryLater)
 	case first && errors.As(err, new(*transfer.PauseError)):
 		b.costly = retrySoon
 		return b.costly
-	case isPersistent(err):
+	case isPersistentFailure(err):
 		b.costly = sleep.Doubled(b.costly, max(retryLater, took), usual)
 		return b.costly
 	case errors.Is(err, transfer.ErrAtHome):

@@ -28,7 +28,7 @@ import (
 )
 
 const (
-	backupFile   = "backup.json" // in the directory of a mirror
+	backupFile   = "backup.json" // record of the last backup, stored in the mirror's directory
 	backupFormat = 1
 
 	// The wait after a failed backup grows from backupRetry to maxBackupRetry.
@@ -36,7 +36,8 @@ const (
 	maxBackupRetry = 15 * time.Minute
 	// lockGrace is how long a locked repository is not reported as a failure, because the leader locks it to prune.
 	lockGrace = 30 * time.Minute
-	// A scheduled backup is delayed by rankDelay for each app that comes before it in its set, up to maxRankDelay.
+	// The scheduled backups of a set of apps are staggered: each is delayed by rankDelay for every app that comes before it
+	// in the set, up to maxRankDelay.
 	rankDelay    = 5 * time.Second
 	maxRankDelay = 30 * time.Second
 	// clockCheck bounds a wait for a scheduled time, because the wall clock may be changed meanwhile.
@@ -47,23 +48,23 @@ const (
 type backupRecord struct {
 	Repository string    `json:"repository"`
 	Snapshot   string    `json:"snapshot"`
-	Taken      int64     `json:"taken"`  // time of its content, in Unix milliseconds
-	Began      time.Time `json:"began"`  // by this host's clock
-	Served     uint64    `json:"served"` // topology.BackupOrder.Requested
+	Taken      int64     `json:"taken"`  // when the backed-up data was captured, in Unix milliseconds
+	Began      time.Time `json:"began"`  // when the backup started, by this host's clock
+	Served     uint64    `json:"served"` // the last user request that this backup fulfils (topology.BackupOrder.Requested)
 
-	RepositoryID string `json:"repository_id,omitempty"` // empty: it was not recorded yet
+	RepositoryID string `json:"repository_id,omitempty"` // ID of the restic repository; empty if it was not recorded
 
-	// Only for a backup of files that the home makes:
-	Filled   uint64 `json:"filled,omitempty"` // topology.Data.ID, if its volumes had a file
+	// Filled, Database and Vanished describe a file backup made on the host that runs the copy.
+	Filled   uint64 `json:"filled,omitempty"` // ID of the copy's data (topology.Data.ID) if its volumes were not empty; otherwise 0
 	Database string `json:"database,omitempty"`
 	Vanished string `json:"vanished,omitempty"`
 
-	Method string `json:"method,omitempty"` // see methodOf; empty: it was not recorded
+	Method string `json:"method,omitempty"` // how the backup was made (see backupMethodID); empty if that was not recorded
 }
 
-// methodOf identifies how a backup is made: by a dump command, from files, or from a mirror. When that changes, a backup
+// backupMethodID identifies how a backup is made: by a dump command, from files, or from a mirror. When that changes, a backup
 // runs at once, so that a failure shows early.
-func methodOf(b intent.Backup) string {
+func backupMethodID(b intent.Backup) string {
 	switch {
 	case b.Dump != nil:
 		return fmt.Sprintf("dump %.8x", sha256.Sum256(fmt.Appendf(nil, "%q", b.Dump.Command)))
@@ -73,9 +74,10 @@ func methodOf(b intent.Backup) string {
 	return "mirror"
 }
 
-// dueIn returns the time until the next backup of an order into a repository.
+// dueIn returns the time until the next backup is due, at most clockCheck, given that r is the last one. It returns 0 if a
+// user has requested a backup, or the repository or method has changed.
 func (r backupRecord) dueIn(o topology.BackupOrder, repository string, now time.Time) time.Duration {
-	if r.Repository != repository || r.Served < o.Requested || r.Began.After(now) || r.Method != "" && r.Method != methodOf(o.Backup) {
+	if r.Repository != repository || r.Served < o.Requested || r.Began.After(now) || r.Method != "" && r.Method != backupMethodID(o.Backup) {
 		return 0
 	}
 	schedule, err := cron.Parse(o.Backup.Schedule)
@@ -89,7 +91,7 @@ func (r backupRecord) toReport() topology.BackupObs {
 	return topology.BackupObs{Snapshot: r.Snapshot, Taken: r.Taken, Served: r.Served, Database: r.Database, Vanished: r.Vanished}
 }
 
-// backupSource supplies the data for the backups of a copy: either the holder of its mirror, or the host that runs it.
+// backupSource supplies the data for the backups of a copy, either from its mirror or directly on the host that runs it.
 type backupSource interface {
 	// backupOrder returns the current order. Its target is empty while this host should make no backups.
 	backupOrder() topology.BackupOrder
@@ -105,13 +107,13 @@ type backupSource interface {
 type backupSeries struct {
 	k      *Keeper
 	source backupSource
-	path   string          // of the record
-	wake   <-chan struct{} // the assignments have changed
+	path   string          // file that stores the backupRecord of the last backup
+	wake   <-chan struct{} // signalled when the assignments change
 }
 
-// loadLast reads the record of the last backup and adds it to the report. It returns the zero record if there is none, which
+// loadLastBackupRecord reads the record of the last backup and adds it to the report. It returns the zero record if there is none, which
 // makes a backup due.
-func (b backupSeries) loadLast() (last backupRecord) {
+func (b backupSeries) loadLastBackupRecord() (last backupRecord) {
 	if durable.Read(b.path, backupFormat, &last) != nil {
 		return backupRecord{}
 	}
@@ -126,10 +128,10 @@ func (b backupSeries) run(ctx context.Context, last backupRecord) {
 		o := b.source.backupOrder()
 		s, _ := b.k.currentAssignments()
 		target, _ := s.Target(o.Backup.To)
-		attempt, requested := fmt.Sprint(target, o.Requested, methodOf(o.Backup)), o.Requested > served
+		attempt, requested := fmt.Sprint(target, o.Requested, backupMethodID(o.Backup)), o.Requested > served
 
 		if last.RepositoryID != "" && target.Spec.Repository == last.Repository && target.RepositoryID != last.RepositoryID {
-			last = backupRecord{Served: last.Served} // that backup is in another repository
+			last = backupRecord{Served: last.Served} // the repository was replaced, so it lacks the recorded backup
 			b.source.setBackup(clearLastSnapshot)
 		}
 		if last.Repository != "" && target.Spec.Repository != "" && target.Spec.Repository != last.Repository {
@@ -216,20 +218,20 @@ func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder,
 	}
 
 	made.Repository, made.Began, made.Served = target.Spec.Repository, began, o.Requested
-	made.RepositoryID, made.Method = target.RepositoryID, methodOf(o.Backup)
+	made.RepositoryID, made.Method = target.RepositoryID, backupMethodID(o.Backup)
 	*last = made
 
 	data, err := durable.Marshal(backupFormat, made)
 	if err == nil {
 		err = errors.Join(durable.MkdirAll(filepath.Dir(b.path), 0o700), durable.Replace(b.path, data, 0o600))
 	}
-	if err != nil { // without the record, the next agent only repeats the backup
+	if err != nil { // harmless: without the record, a restarted agent just repeats the backup
 		b.k.cfg.Logger.Warn("record a backup", "copy", o.Copy.String(), "error", err)
 	}
 	return failure
 }
 
-func recordOf(s restic.Snapshot) backupRecord {
+func backupRecordFromSnapshot(s restic.Snapshot) backupRecord {
 	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli(), Vanished: topology.Clip(s.Vanished.String())}
 }
 
@@ -252,8 +254,8 @@ func (h *holder) awaitData(ctx context.Context, requested bool) bool {
 	return false
 }
 
-// save brings the mirror up to date and backs it up. If the round fails, the mirror's older state is still backed up,
-// because its home may be lost. That is skipped if the last backup already has that state.
+// save updates the mirror and backs it up. If the update fails, save still backs up the mirror's older content, because the
+// source host may be lost, unless the last backup already has that content.
 func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
 	var old error
 	if err := h.runRound(ctx); err != nil {
@@ -263,7 +265,7 @@ func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.R
 		}
 	}
 	snapshot, err := h.backUpMirror(ctx, o, repo)
-	return recordOf(snapshot), cmp.Or(err, old)
+	return backupRecordFromSnapshot(snapshot), cmp.Or(err, old)
 }
 
 // backUpMirror runs restic on the volumes in the mirror, and keeps the mirror's tree unchanged meanwhile.
@@ -274,7 +276,7 @@ func (h *holder) backUpMirror(ctx context.Context, o topology.BackupOrder, repo 
 	h.endBackup = end
 	h.mu.Unlock()
 
-	tree, st, release, err := h.holdTree(ctx)
+	tree, st, release, err := h.lockMirrorFiles(ctx)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
@@ -312,7 +314,7 @@ func volumePaths(tree string, volumes []string) ([]string, error) {
 	if len(paths) == 0 {
 		return nil, errors.New("the copy has no volume yet")
 	}
-	for _, dir := range paths { // without its source record, a restored volume would get deleted files of its source back
+	for _, dir := range paths { // include each volume's SourceRecord, or a restore would bring back deleted seed files
 		if info, err := os.Lstat(filepath.Join(tree, dir+workload.SourceRecord)); err == nil && info.Mode().IsRegular() {
 			paths = append(paths, dir+workload.SourceRecord)
 		}
@@ -358,7 +360,7 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return os.Chown(dir, o.Source.UID, o.Source.GID) // the driver gives this owner's files to the copy's user
+	return os.Chown(dir, o.Source.UID, o.Source.GID) // the driver later hands all files of this owner over to the copy's user
 }
 
 // stageDump prepares a restored dump for the copy's next start. It fails if less space is free than the dump takes, because
@@ -378,13 +380,13 @@ func stageDump(dir string, o topology.TransferOrder) error {
 // have exactly one volume, it renames that directory to match.
 func MatchVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, false) }
 
-// MatchBackupVolumes is MatchVolumes for a backup. Unlike a copy's directory, a backup has a state directory only if that
-// was a volume.
+// MatchBackupVolumes is like MatchVolumes, for data restored from a backup. It treats a directory named state as a volume,
+// because a backup includes that directory only if it was one.
 func MatchBackupVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, true) }
 
 func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
 	have := []string{"state"}
-	entries, _ := os.ReadDir(filepath.Join(tree, "volumes")) // there may be none
+	entries, _ := os.ReadDir(filepath.Join(tree, "volumes")) // the volumes directory may not exist
 	for _, e := range entries {
 		have = append(have, filepath.Join("volumes", e.Name()))
 	}
@@ -411,9 +413,9 @@ func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
 		return err
 	}
 	defer root.Close()
-	_ = root.Remove(wanted[0]) // an empty state directory
+	_ = root.Remove(wanted[0]) // an empty state directory may be in the way of the rename
 	err = errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(have[0], wanted[0]))
-	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // most volumes have none
+	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // most volumes have no source record to rename
 	return err
 }
 

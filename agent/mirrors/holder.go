@@ -17,36 +17,37 @@ import (
 )
 
 const (
-	// longPauses is how many rounds in a row must pause the copy for long before that is reported.
+	// longPauses is how many mirror updates in a row must pause the copy for more than half of max_pause before that is
+	// reported.
 	longPauses = 3
-	// failureGrace is how long rounds may fail, as with an unreachable home, before that is reported. A restart of the
-	// home's agent takes less time.
+	// failureGrace is how long the updates of a mirror may fail, for example because the source host is unreachable, before
+	// that is reported. It is long enough for that host's agent to restart.
 	failureGrace = 30 * time.Second
 )
 
-// holder maintains one mirror on this host: it runs the mirror's rounds, audits and backups.
+// holder maintains one mirror on this host: it runs the mirror's rounds (updates), audits and backups.
 type holder struct {
 	k   *Keeper
 	key mirrorKey
 
 	stop        context.CancelFunc
 	stopped     <-chan struct{}
-	roundLock   chan struct{} // cap 1: held during a round
+	roundLock   chan struct{} // capacity 1; a lock that is held while the mirror is updated or audited
 	wakeRounds  chan struct{} // cap 1: wakes runRounds
 	wakeBackups chan struct{} // cap 1: wakes the backupSeries
 
 	mu             sync.Mutex
-	users          sync.WaitGroup // of mirror; none is added once ended is set
+	users          sync.WaitGroup // counts the goroutines that use the mirror; none is added once ended is set
 	ended          bool
 	mirror         *transfer.Mirror // nil until it is open
 	order          topology.MirrorOrder
 	obs            topology.MirrorObs
-	requestedSince int64     // topology.CopyRest.Since of the last round that the leader has asked for
-	failingSince   time.Time // since when rounds fail; zero: the last one did not
+	requestedSince int64     // identifies the leader's last request for an update, by its topology.CopyRest.Since
+	failingSince   time.Time // when the mirror's updates began to fail; zero if the last one succeeded
 	compareAll     bool      // the next round reads all files on both hosts
 	longPauseCount int       // pauses in a row that have needed more than half of max_pause
 
-	endBackup context.CancelCauseFunc // of the last run of restic
+	endBackup context.CancelCauseFunc // cancels the most recent restic run
 }
 
 func startHolder(ctx context.Context, k *Keeper, o topology.MirrorOrder) *holder {
@@ -58,7 +59,7 @@ func startHolder(ctx context.Context, k *Keeper, o topology.MirrorOrder) *holder
 	if _, done, err := h.acquireMirror(); err == nil { // opened now so that the first report has the stored state; a round reports any error
 		done()
 	}
-	last := h.backupSeries().loadLast()
+	last := h.backupSeries().loadLastBackupRecord()
 	h.users.Go(func() { h.runRounds(ctx) })
 	h.users.Go(func() { h.runAudits(ctx) })
 	h.users.Go(func() { h.backupSeries().run(ctx, last) })
@@ -93,13 +94,13 @@ func (h *holder) close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mirror != nil {
-		_ = h.mirror.Close() // its state is on disk
+		_ = h.mirror.Close() // an error loses nothing, because the mirror's state is already on disk
 		h.mirror = nil
 	}
 }
 
-// untilStopped returns a context that is also cancelled when the holder stops.
-func (h *holder) untilStopped(ctx context.Context) (context.Context, func()) {
+// contextUntilStopped returns a context that is also cancelled when the holder stops.
+func (h *holder) contextUntilStopped(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -148,7 +149,7 @@ func failingSince(since int64, why string) int64 {
 	return cmp.Or(since, time.Now().UnixMilli())
 }
 
-// state returns the last whole state of the mirror, and reports whether there is one.
+// state describes the mirror as of its last completed update, and reports whether it has had one.
 func (h *holder) state() (transfer.MirrorState, bool) {
 	m, done, err := h.acquireMirror()
 	if err != nil {
@@ -174,7 +175,7 @@ func (h *holder) report() topology.MirrorObs {
 	return obs
 }
 
-// runRounds runs rounds until ctx ends.
+// runRounds updates the mirror again and again, with a wait in between, until ctx ends.
 func (h *holder) runRounds(ctx context.Context) {
 	for b := (backoff{}); ctx.Err() == nil; {
 		begun, first := time.Now(), h.report().Taken == 0
@@ -183,12 +184,13 @@ func (h *holder) runRounds(ctx context.Context) {
 	}
 }
 
-// awaitRound waits for a signal, or until the next round is due. Of the mirrors with joint rounds, only the first has a
-// schedule, and any that must repeat a failed round.
+// awaitRound waits for a wake-up signal, or until the mirror's next update is due after delay. If several mirrors are
+// updated together, the delay applies only to the first of them and to any whose last update failed. The others keep
+// waiting.
 func (h *holder) awaitRound(ctx context.Context, delay time.Duration) {
 	for {
 		since := time.Now()
-		if waitForSignal(ctx, h.wakeRounds, delay); time.Since(since) < delay || h.jointMembers()[0] == h || h.isFailing() {
+		if waitForSignal(ctx, h.wakeRounds, delay); time.Since(since) < delay || h.mirrorsUpdatedTogether()[0] == h || h.isFailing() {
 			return
 		}
 	}
@@ -200,8 +202,8 @@ func (h *holder) isFailing() bool {
 	return !h.failingSince.IsZero()
 }
 
-// isPersistent reports whether a round has failed for a reason that a quick retry does not fix.
-func isPersistent(err error) bool {
+// isPersistentFailure reports whether a round has failed for a reason that a quick retry does not fix.
+func isPersistentFailure(err error) bool {
 	return errors.As(err, new(*transfer.PauseError)) || errors.As(err, new(*transfer.RoomError)) || errors.As(err, new(*transfer.EmptiedError)) ||
 		errors.Is(err, transfer.ErrHomeFull)
 }
@@ -219,9 +221,10 @@ func (h *holder) lockRounds(ctx context.Context) error {
 
 func (h *holder) unlockRounds() { <-h.roundLock }
 
-// runRound updates the mirror to a state that the copy has after this call. The other mirrors of its set get the same instant.
+// runRound updates the mirror once, with data captured after this call began. Mirrors that are updated together with it (see
+// mirrorsUpdatedTogether) are captured at the same instant.
 func (h *holder) runRound(ctx context.Context) error {
-	ctx, release := h.untilStopped(ctx)
+	ctx, release := h.contextUntilStopped(ctx)
 	defer release()
 	members, err := h.lockJointMembers(ctx)
 	if err != nil {
@@ -232,16 +235,17 @@ func (h *holder) runRound(ctx context.Context) error {
 	if len(members) > 1 {
 		return runJointRound(ctx, members)[slices.Index(members, h)]
 	}
-	hadJoined := h.mayJoin()
+	hadJoined := h.mayUpdateJointly()
 	err = h.fetchAndRecord(ctx, nil)
-	if err == nil && !hadJoined && len(h.jointMembers()) > 1 { // its set has different instants until the next round
+	if err == nil && !hadJoined && len(h.mirrorsUpdatedTogether()) > 1 { // update again soon, jointly, so that all mirrors of the app set show the same instant
 		wakeup.Send(h.wakeRounds)
 	}
 	return err
 }
 
-// fetchAndRecord runs a round, alone if joint is nil, and records the result for the report. A failed joint round is not
-// recorded, because another mirror may be the cause. The caller holds roundLock.
+// fetchAndRecord updates the mirror once and records the result for the report. If joint is not nil, the update is part of a
+// joint round of several mirrors; a failure is then not recorded, because another mirror may be the cause. The caller holds
+// roundLock.
 func (h *holder) fetchAndRecord(ctx context.Context, joint *jointRound) error {
 	begun, before := time.Now(), h.report()
 	h.mu.Lock()
@@ -259,19 +263,19 @@ func (h *holder) fetchAndRecord(ctx context.Context, joint *jointRound) error {
 	}
 
 	why := h.k.describeFailure(h.currentOrder(), err)
-	pause := h.pauseOf(err)
+	pause := h.lastPauseDuration(err)
 	h.updateStatus(func(o *topology.MirrorObs) {
-		h.notePause(pause)
+		h.trackLongPauses(pause)
 		switch {
 		case err == nil:
 			h.failingSince, o.Why, o.Full, o.Served = time.Time{}, "", false, asked
-			if h.compareAll = h.compareAll && !compare; before.Taken != 0 && !compare { // a round over all files says nothing about the next
+			if h.compareAll = h.compareAll && !compare; before.Taken != 0 && !compare { // the duration of an update that reads all files does not predict the next one's
 				o.TookMS = time.Since(begun).Milliseconds()
 			}
 		case errors.Is(err, transfer.ErrNoSource) && before.Taken == 0: // the copy has yet to start
-		case h.failingSince.IsZero() && !isPersistent(err):
+		case h.failingSince.IsZero() && !isPersistentFailure(err):
 			h.failingSince = begun
-		case isPersistent(err) || time.Since(h.failingSince) >= failureGrace:
+		case isPersistentFailure(err) || time.Since(h.failingSince) >= failureGrace:
 			o.Why, o.Full, o.Served = why, errors.As(err, new(*transfer.RoomError)), asked
 		}
 	})
@@ -285,8 +289,8 @@ func (h *holder) fetchAndRecord(ctx context.Context, joint *jointRound) error {
 	return err
 }
 
-// pauseOf returns how long the last round had to pause the copy, or 0 if there was no pause or it is not known.
-func (h *holder) pauseOf(err error) time.Duration {
+// lastPauseDuration returns how long the last round had to pause the copy, or 0 if there was no pause or it is not known.
+func (h *holder) lastPauseDuration(err error) time.Duration {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return e.Needed
 	}
@@ -296,9 +300,9 @@ func (h *holder) pauseOf(err error) time.Duration {
 	return 0
 }
 
-// notePause counts consecutive pauses above half of max_pause, and reports them once there are longPauses. It is called with
+// trackLongPauses counts consecutive pauses above half of max_pause, and reports them once there are longPauses. It is called with
 // mu held.
-func (h *holder) notePause(pause time.Duration) {
+func (h *holder) trackLongPauses(pause time.Duration) {
 	switch {
 	case pause == 0:
 	case pause <= h.order.Mirror.MaxPause.Std()/2:
@@ -310,8 +314,8 @@ func (h *holder) notePause(pause time.Duration) {
 	}
 }
 
-// recoversFrom reports whether a transfer is using this mirror to recover its copy.
-func (k *Keeper) recoversFrom(o topology.MirrorOrder) bool {
+// isMirrorUsedForRecovery reports whether a transfer is using this mirror to recover its copy.
+func (k *Keeper) isMirrorUsedForRecovery(o topology.MirrorOrder) bool {
 	s, _ := k.currentAssignments()
 	return slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool {
 		return x.App == o.Copy.App && x.N == o.Copy.N && x.Source.Holder == o.Holder
@@ -320,10 +324,10 @@ func (k *Keeper) recoversFrom(o topology.MirrorOrder) bool {
 
 var errNoAncestor = errors.New("the mirror has writes that the home lacks")
 
-// fetchRound runs one round. If the Owner forbids overwriting the mirror, a round that runs alone sets the mirror aside and
-// starts a new one.
+// fetchRound fetches one update of the mirror. Config.Owner may forbid overwriting the mirror's present data. Unless the
+// update is part of a joint round, fetchRound then sets that data aside and starts a new mirror.
 func (h *holder) fetchRound(ctx context.Context, o topology.MirrorOrder, compare bool, joint *jointRound) error {
-	if h.k.recoversFrom(o) {
+	if h.k.isMirrorUsedForRecovery(o) {
 		return errRecovering
 	}
 	m, done, err := h.acquireMirror()
@@ -348,11 +352,11 @@ func (h *holder) fetchRound(ctx context.Context, o topology.MirrorOrder, compare
 	if joint != nil {
 		return joint.fetch(ctx, m, round)
 	}
-	if _, err = m.Round(ctx, round); !errors.Is(err, errNoAncestor) || owner.Promised(h.key.copy, h.key.id) || h.k.recoversFrom(o) {
+	if _, err = m.Round(ctx, round); !errors.Is(err, errNoAncestor) || owner.Promised(h.key.copy, h.key.id) || h.k.isMirrorUsedForRecovery(o) {
 		return err
 	}
 
-	// The mirror has writes that the home lacks: keep it in removed/, and start again from nothing.
+	// The mirror has writes that the source host lacks. Keep its data in removed/, and start a new, empty mirror.
 	if err := m.Surrender(ctx, func(tree string, st transfer.MirrorState) error { return owner.SetMirrorAside(h.key.copy, tree, st) }); err != nil {
 		return fmt.Errorf("%w; set it aside: %w", errNoAncestor, err)
 	}

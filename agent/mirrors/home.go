@@ -35,13 +35,13 @@ const (
 	dumpIdleTimeout = 5 * time.Second
 )
 
-// homeBackups makes the backups of a copy that runs on this host, without using a mirror. When the copy's data is
-// replaced, as by a restore, the copy gets a new homeBackups.
-type homeBackups struct {
+// localCopyBackups makes the backups of a copy that runs on this host, without using a mirror. When the copy's data is
+// replaced, as by a restore, the copy gets a new localCopyBackups.
+type localCopyBackups struct {
 	k    *Keeper
 	id   workload.CopyID
-	wake chan struct{} // cap 1
-	stop func()        // stops the series, and waits for it
+	wake chan struct{} // capacity 1; signals the backupSeries that the order was updated
+	stop func()        // stops the goroutine that makes the backups, and waits for it
 
 	waited time.Duration // how long a user's request has waited for the copy; only the backupSeries uses it
 
@@ -50,21 +50,23 @@ type homeBackups struct {
 	obs   topology.BackupObs
 }
 
-func recordName(key topology.CopyKey) string { return fmt.Sprintf("%s.%d.json", key.App, key.N) }
+func backupRecordFileName(key topology.CopyKey) string {
+	return fmt.Sprintf("%s.%d.json", key.App, key.N)
+}
 
-func startHomeBackups(ctx context.Context, k *Keeper, o topology.BackupOrder) *homeBackups {
+func startLocalCopyBackups(ctx context.Context, k *Keeper, o topology.BackupOrder) *localCopyBackups {
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	h := &homeBackups{k: k, id: workload.CopyID(o.Copy), order: o, wake: make(chan struct{}, 1), stop: func() { stop(); running.Wait() }}
-	b := backupSeries{k: k, source: h, path: filepath.Join(k.cfg.Dir, homeDir, recordName(o.Copy)), wake: h.wake}
-	last := b.loadLast()
+	h := &localCopyBackups{k: k, id: workload.CopyID(o.Copy), order: o, wake: make(chan struct{}, 1), stop: func() { stop(); running.Wait() }}
+	b := backupSeries{k: k, source: h, path: filepath.Join(k.cfg.Dir, homeDir, backupRecordFileName(o.Copy)), wake: h.wake}
+	last := b.loadLastBackupRecord()
 	running.Go(func() { b.run(ctx, last) })
 	return h
 }
 
-// reconcileHomes starts, updates and stops a homeBackups for each backup order. Only Run changes k.homes.
-func (k *Keeper) reconcileHomes(ctx context.Context, orders []topology.BackupOrder) {
-	ended, now := maps.Clone(k.homes), map[topology.CopyKey]*homeBackups{}
+// reconcileLocalBackups starts, updates and stops a localCopyBackups for each backup order. Only Run changes k.homes.
+func (k *Keeper) reconcileLocalBackups(ctx context.Context, orders []topology.BackupOrder) {
+	ended, now := maps.Clone(k.homes), map[topology.CopyKey]*localCopyBackups{}
 	for _, o := range orders {
 		if h := ended[o.Copy]; h != nil && h.update(o) {
 			now[o.Copy] = h
@@ -77,7 +79,7 @@ func (k *Keeper) reconcileHomes(ctx context.Context, orders []topology.BackupOrd
 	}
 	for _, o := range orders {
 		if now[o.Copy] == nil {
-			now[o.Copy] = startHomeBackups(ctx, k, o)
+			now[o.Copy] = startLocalCopyBackups(ctx, k, o)
 		}
 	}
 
@@ -99,8 +101,9 @@ func (k *Keeper) Backups() (list []topology.HomeBackup) {
 	return list
 }
 
-// update adopts a new order if that is for the same data, and reports whether it is.
-func (h *homeBackups) update(o topology.BackupOrder) bool {
+// update adopts a new backup order and returns true. If the order is for other data of the copy, as after a restore, it
+// changes nothing and returns false.
+func (h *localCopyBackups) update(o topology.BackupOrder) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if o.Data != h.order.Data {
@@ -111,13 +114,13 @@ func (h *homeBackups) update(o topology.BackupOrder) bool {
 	return true
 }
 
-func (h *homeBackups) backupOrder() topology.BackupOrder {
+func (h *localCopyBackups) backupOrder() topology.BackupOrder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.order
 }
 
-func (h *homeBackups) setBackup(change func(*topology.BackupObs)) {
+func (h *localCopyBackups) setBackup(change func(*topology.BackupObs)) {
 	h.mu.Lock()
 	since := h.obs.Failing
 	change(&h.obs)
@@ -128,8 +131,9 @@ func (h *homeBackups) setBackup(change func(*topology.BackupObs)) {
 
 var errNotStarted = errors.New("the copy is not ready")
 
-// copyData returns the copy's data, or errNotStarted if the copy has none yet or must be ready for a dump.
-func (h *homeBackups) copyData(o topology.BackupOrder) (Source, error) {
+// copyData returns the copy's data. It returns errNotStarted if the copy has no data yet, or if the backup is a dump and the
+// copy is not ready.
+func (h *localCopyBackups) copyData(o topology.BackupOrder) (Source, error) {
 	if o.Backup.Dump != nil && !h.k.cfg.Ready(h.id) {
 		return Source{}, fmt.Errorf("a dump needs the copy to run: %w", errNotStarted)
 	}
@@ -137,7 +141,7 @@ func (h *homeBackups) copyData(o topology.BackupOrder) (Source, error) {
 	switch {
 	case errors.Is(err, transfer.ErrNoSource):
 		return from, errNotStarted
-	case from.Dir == "": // with a Dir, the error only means that the marker was not saved, as on a full disk
+	case from.Dir == "": // if Dir is set, err only means that the data's marker file was not saved (full disk)
 		return from, err
 	case !slices.ContainsFunc(o.Volumes, func(dir string) bool { return isRealDir(from.Dir, dir) }):
 		return from, errNotStarted
@@ -145,7 +149,7 @@ func (h *homeBackups) copyData(o topology.BackupOrder) (Source, error) {
 	return from, nil
 }
 
-func (h *homeBackups) awaitData(ctx context.Context, requested bool) bool {
+func (h *localCopyBackups) awaitData(ctx context.Context, requested bool) bool {
 	if port := h.backupOrder().Port; port != "" && !h.k.cfg.Selected(h.id, port) { // another copy of the app is selected, and makes the dump
 		waitForSignal(ctx, h.wake, dataPoll)
 		return false
@@ -161,12 +165,12 @@ func (h *homeBackups) awaitData(ctx context.Context, requested bool) bool {
 	return false
 }
 
-func (h *homeBackups) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error) {
+func (h *localCopyBackups) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error) {
 	from, err := h.copyData(o)
 	if err != nil {
 		return backupRecord{}, err
 	}
-	if next, err := h.k.cfg.Owner.Advance(h.id, o.Data); err == nil { // no mirror or earlier backup has these writes
+	if next, err := h.k.cfg.Owner.Advance(h.id, o.Data); err == nil { // use a new lineage, because no mirror or earlier backup has these writes
 		from.Lineage = next
 	}
 
@@ -191,7 +195,7 @@ func (h *homeBackups) save(ctx context.Context, o topology.BackupOrder, repo res
 		return h.k.cfg.Dump(ctx, h.id, o.Backup.Dump.Command, dumpOutput{w, idleTimer})
 	}
 	snapshot, err := repo.Backup(ctx, b)
-	return recordOf(snapshot), err
+	return backupRecordFromSnapshot(snapshot), err
 }
 
 // dumpOutput passes the output of a dump on, and restarts the idle timer after each write.
@@ -223,7 +227,7 @@ func saveFiles(ctx context.Context, o topology.BackupOrder, repo restic.Reposito
 	owner := info.Sys().(*syscall.Stat_t)
 	b.Dir, b.InUse, b.UID, b.GID, b.OnDisk = from.Dir, true, int(owner.Uid), int(owner.Gid), from.Bytes
 	snapshot, err := repo.Backup(ctx, b)
-	made := recordOf(snapshot)
+	made := backupRecordFromSnapshot(snapshot)
 	if made.Database = database; filled {
 		made.Filled = o.Data.ID
 	}
@@ -236,8 +240,8 @@ var databaseFile = lazyregexp.New(`^(PG_VERSION|ibdata1|aria_log_control|WiredTi
 // The limits of sampleVolumes. Databases have their typical files near the top of a volume.
 const (
 	maxSampledDirs    = 64
-	maxSampledEntries = 256 // of each directory
-	maxSampledHeaders = 512 // files whose first bytes are read
+	maxSampledEntries = 256 // maximum number of entries read from each directory
+	maxSampledHeaders = 512 // maximum number of files whose first bytes are read
 )
 
 // sampleVolumes reads the top directories of some volumes. It reports whether they have any entry, and returns the path of a
@@ -245,7 +249,7 @@ const (
 func sampleVolumes(tree string, volumes []string) (filled bool, database string) {
 	root, err := os.OpenRoot(tree)
 	if err != nil {
-		return true, "" // restic reports it
+		return true, "" // let the backup go ahead, so that restic reports the error
 	}
 	defer root.Close()
 
@@ -253,7 +257,7 @@ func sampleVolumes(tree string, volumes []string) (filled bool, database string)
 	for i := 0; i < min(len(dirs), maxSampledDirs); i++ {
 		var entries []fs.DirEntry
 		if f, err := root.OpenFile(dirs[i], os.O_RDONLY|syscall.O_DIRECTORY, 0); err == nil {
-			entries, _ = f.ReadDir(maxSampledEntries) // an empty directory is an error
+			entries, _ = f.ReadDir(maxSampledEntries) // ignore the error, which is io.EOF for an empty directory
 			f.Close()
 		}
 		for _, e := range entries {

@@ -2,8 +2,9 @@
 
 package mirrors
 
-// This file has the home's side of a joint round. Each mirror has a request of its own. The requests wait for each other twice, as
-// transfer.Capture.AwaitOthers describes, and then share one pause.
+// This file has the source host's side of a joint round, which updates several mirrors to the same instant. Each mirror is
+// fetched by its own HTTP request. The requests wait for each other twice, as transfer.Capture.AwaitOthers describes, and
+// then share one pause of the copies.
 
 import (
 	"context"
@@ -17,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// captureKey identifies a joint round at the home.
+// captureKey identifies a joint round (an update of several mirrors at once) on the source host.
 type captureKey struct {
 	holder string
 	jointHeader
@@ -25,18 +26,19 @@ type captureKey struct {
 
 // jointCapture is the state that the requests of one joint round share. Keeper.mu guards it.
 type jointCapture struct {
-	requests int // those that are being served
+	requests int // number of requests that are being served
 	next     *barrier
-	sent     map[workload.CopyID]time.Time // the requests that have sent their whole round, and when they began
+	sent     map[workload.CopyID]time.Time // start time of each request that has sent all its data, by copy
 }
 
-// barrier is a point at which each request waits for all others. If one has failed, the holder repeats it or cancels the rest.
+// barrier is a point at which each request of a joint round waits for all others. If one request fails, the mirrors' host
+// repeats it or cancels the rest.
 type barrier struct {
 	arrived int
 	over    chan struct{} // closed when all have arrived
 
-	// pauses has the requests that want a pause, by its limit. The limits differ only for a copy that has stopped: it may stand
-	// still for minutes, and must not keep the running copies paused.
+	// pauses groups the requests that need their copy paused, by the longest pause allowed. Only a stopped copy has a
+	// different limit: its scan may take minutes, and must not keep the running copies paused.
 	pauses map[time.Duration]*sharedPause
 }
 
@@ -44,31 +46,31 @@ func newBarrier() *barrier {
 	return &barrier{over: make(chan struct{}), pauses: map[time.Duration]*sharedPause{}}
 }
 
-// capturePart is the part of one request in a jointCapture. Its methods must not be called concurrently.
-type capturePart struct {
+// jointCaptureRequest is the part of one request in a jointCapture. Its methods must not be called concurrently.
+type jointCaptureRequest struct {
 	k     *Keeper
 	key   captureKey
 	joint *jointCapture
 	copy  workload.CopyID
 	limit time.Duration
 
-	shared  *sharedPause // the pause that it has asked for at the last barrier; nil: none
-	release func() bool  // sharedPause.release, at most once
+	shared  *sharedPause // the pause that this request asked for at the last barrier; nil if it needs none
+	release func() bool  // calls shared.release, at most once
 }
 
 // joinCapture adds the request for a copy to its joint round. The caller must call leave.
-func (k *Keeper) joinCapture(key captureKey, id workload.CopyID, limit time.Duration) *capturePart {
+func (k *Keeper) joinCapture(key captureKey, id workload.CopyID, limit time.Duration) *jointCaptureRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.captures[key] == nil {
 		k.captures[key] = &jointCapture{next: newBarrier(), sent: map[workload.CopyID]time.Time{}}
 	}
 	k.captures[key].requests++
-	return &capturePart{k: k, key: key, joint: k.captures[key], copy: id, limit: limit}
+	return &jointCaptureRequest{k: k, key: key, joint: k.captures[key], copy: id, limit: limit}
 }
 
-// leave ends the part of a request.
-func (p *capturePart) leave() {
+// leave removes this request from its joint round, and releases its share of the pause.
+func (p *jointCaptureRequest) leave() {
 	if p.shared != nil {
 		p.release()
 	}
@@ -80,9 +82,9 @@ func (p *capturePart) leave() {
 	}
 }
 
-// noteSent records that the request has sent its whole round. The rounds count only when all have, because the holder
-// commits none before.
-func (p *capturePart) noteSent(begun time.Time) {
+// noteSent records that this request has sent all its data. The copies count as mirrored only once every request has done
+// so, because the mirrors' host commits nothing before that.
+func (p *jointCaptureRequest) noteSent(begun time.Time) {
 	p.k.mu.Lock()
 	p.joint.sent[p.copy] = begun
 	sent := maps.Clone(p.joint.sent)
@@ -90,13 +92,13 @@ func (p *capturePart) noteSent(begun time.Time) {
 
 	if len(sent) == p.key.members {
 		for id, begun := range sent {
-			p.k.noteRound(topology.CopyKey(id), begun)
+			p.k.markSentToMirror(topology.CopyKey(id), begun)
 		}
 	}
 }
 
 // awaitOthers implements transfer.Capture.AwaitOthers.
-func (p *capturePart) awaitOthers(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
+func (p *jointCaptureRequest) awaitOthers(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
 	b := p.arrive(wantsPause)
 	select {
 	case <-b.over:
@@ -106,7 +108,7 @@ func (p *capturePart) awaitOthers(ctx context.Context, wantsPause bool) (anyWant
 	}
 }
 
-func (p *capturePart) arrive(wantsPause bool) *barrier {
+func (p *jointCaptureRequest) arrive(wantsPause bool) *barrier {
 	p.k.mu.Lock()
 	defer p.k.mu.Unlock()
 	b := p.joint.next
@@ -128,7 +130,7 @@ func (p *capturePart) arrive(wantsPause bool) *barrier {
 }
 
 // pause implements transfer.Capture.Pause. The first request begins the pause, and the last one to finish its scan ends it.
-func (p *capturePart) pause(ctx context.Context, limit time.Duration) (workload.Pause, error) {
+func (p *jointCaptureRequest) pause(ctx context.Context, limit time.Duration) (workload.Pause, error) {
 	shared := p.shared
 	if err := shared.begin(ctx, p.k.cfg.Pause, limit); err != nil {
 		return workload.Pause{}, err
@@ -139,7 +141,8 @@ func (p *capturePart) pause(ctx context.Context, limit time.Duration) (workload.
 		if isLast := p.release(); isLast {
 			return shared.resumeErr
 		}
-		// If the pause did not hold, only the slowest request reports that. The holder then cancels the others.
+		// If the copies did not stay paused throughout, only the last request to finish reports the error. The mirrors' host
+		// then cancels the other requests.
 		select {
 		case <-shared.held:
 			return nil
@@ -152,16 +155,16 @@ func (p *capturePart) pause(ctx context.Context, limit time.Duration) (workload.
 
 // sharedPause is one pause for the scans of several copies.
 type sharedPause struct {
-	copies   []workload.CopyID // complete when its barrier is over
-	scanning atomic.Int64      // the requests that have not released it
+	copies   []workload.CopyID // the copies to pause; complete once all requests have reached the barrier
+	scanning atomic.Int64      // number of requests that still need the pause
 
-	claimed  atomic.Bool   // a request begins the pause
+	claimed  atomic.Bool   // set by the first request, which starts the pause
 	begun    chan struct{} // closed when the next two fields are set
 	pause    workload.Pause
 	pauseErr error
 
-	held      chan struct{} // closed when the pause has ended, if it has held throughout
-	resumeErr error         // only the last request reads it
+	held      chan struct{} // closed after the copies are resumed, but only if they stayed paused throughout
+	resumeErr error         // result of resuming the copies; only the last request reads it
 }
 
 // begin pauses the copies, or waits for the request that does.

@@ -2,8 +2,8 @@
 
 package mirrors
 
-// This file has the holder's side of a joint round, which gives several mirrors of a set the same instant.
-// joint_capture.go has the home's side.
+// This file has the receiving side of a joint round, which updates the mirrors of a set of apps to the same instant.
+// joint_capture.go has the source host's side.
 
 import (
 	"context"
@@ -20,12 +20,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// headerJoint is the HTTP header that marks the requests of a joint round. A home of an earlier release ignores it.
+// headerJoint is the HTTP header that marks the requests of a joint round, which updates several mirrors together. A source
+// host of an earlier release ignores it.
 const headerJoint = "Ganglion-Joint-Round"
 
 // jointHeader is the value of headerJoint.
 type jointHeader struct {
-	id      string // random
+	id      string // random ID that all requests of the round share
 	members int    // the number of mirrors in the round
 }
 
@@ -38,18 +39,18 @@ func parseJointHeader(text string) (j jointHeader, ok bool) {
 	return j, err == nil && members > 1 && j.String() == text
 }
 
-// jointMembers returns h and the mirrors that take part in its rounds, in the order in which their locks are taken. They
-// have the same set, home, interval and max_pause.
-func (h *holder) jointMembers() []*holder {
+// mirrorsUpdatedTogether returns h and the mirrors that are updated together with it, in the order in which their locks are taken.
+// They belong to the same set of apps, and have the same source host, interval and max_pause.
+func (h *holder) mirrorsUpdatedTogether() []*holder {
 	own, members := h.currentOrder(), []*holder{h}
-	if own.Place.Set == "" || !h.mayJoin() {
+	if own.Place.Set == "" || !h.mayUpdateJointly() {
 		return members
 	}
 
 	for _, other := range h.k.allHolders() {
 		o := other.currentOrder()
 		sameTiming := o.Mirror.Every == own.Mirror.Every && o.Mirror.MaxPause == own.Mirror.MaxPause
-		if other != h && o.Place.Set == own.Place.Set && o.Home == own.Home && sameTiming && other.mayJoin() {
+		if other != h && o.Place.Set == own.Place.Set && o.Home == own.Home && sameTiming && other.mayUpdateJointly() {
 			members = append(members, other)
 		}
 	}
@@ -57,27 +58,27 @@ func (h *holder) jointMembers() []*holder {
 	return members
 }
 
-// mayJoin reports whether the mirror takes part in joint rounds. It does not before it has a whole state, or while its
-// failure is reported, because it would hold the others back. Nor does it during a move of its copy, which must not wait for
-// the others.
-func (h *holder) mayJoin() bool {
+// mayUpdateJointly reports whether the mirror may be updated together with others. A mirror that has never been complete, or that is
+// reported as failing, may not, because it would hold the others back. Neither may the mirror of a copy that is being moved,
+// because the move must not wait for the others.
+func (h *holder) mayUpdateJointly() bool {
 	assigned, _ := h.k.currentAssignments()
 	moves := slices.ContainsFunc(assigned.Transfers, func(x topology.TransferOrder) bool { return x.App == h.key.copy.App && x.N == h.key.copy.N })
 	obs := h.report()
 	return obs.Taken != 0 && obs.Why == "" && !moves
 }
 
-// lockJointMembers returns jointMembers, and holds the roundLock of each.
+// lockJointMembers returns mirrorsUpdatedTogether, and holds the roundLock of each.
 func (h *holder) lockJointMembers(ctx context.Context) ([]*holder, error) {
 	for {
-		members := h.jointMembers()
+		members := h.mirrorsUpdatedTogether()
 		for i, m := range members {
 			if err := m.lockRounds(ctx); err != nil {
 				unlockAll(members[:i])
 				return nil, err
 			}
 		}
-		if slices.Equal(members, h.jointMembers()) { // a round that ended during the wait may have changed them
+		if slices.Equal(members, h.mirrorsUpdatedTogether()) { // the members may have changed while this call waited for the locks
 			return members, nil
 		}
 		unlockAll(members)
@@ -102,7 +103,7 @@ func runJointRound(ctx context.Context, members []*holder) []error {
 		if err == nil || ctx.Err() != nil {
 			return errs
 		}
-		if isPersistent(err) {
+		if isPersistentFailure(err) {
 			break
 		}
 	}
@@ -115,7 +116,7 @@ func fetchAll(ctx context.Context, members []*holder, joint *jointRound) []error
 	var rounds sync.WaitGroup
 	for i, m := range members {
 		rounds.Go(func() {
-			ctx, release := m.untilStopped(ctx)
+			ctx, release := m.contextUntilStopped(ctx)
 			defer release()
 			if errs[i] = m.fetchAndRecord(ctx, joint); errs[i] != nil && joint != nil {
 				joint.fail()
@@ -126,8 +127,8 @@ func fetchAll(ctx context.Context, members []*holder, joint *jointRound) []error
 	return errs
 }
 
-// jointRound coordinates one attempt. No member commits before all have their data, so the loss of the home leaves all
-// mirrors at one instant.
+// jointRound coordinates one attempt to update several mirrors together. No mirror commits before all have received their
+// data, so they all show the same instant even if the source host is lost midway.
 type jointRound struct {
 	header     jointHeader
 	arrived    atomic.Int64 // the members that have received all data

@@ -1,7 +1,8 @@
 //go:build linux
 
-// Package mirrors maintains the mirrors that a host holds, serves the rounds of its own copies' mirrors, and backs up
-// mirrors and copies with restic, as the host's assignments order it. DESIGN.md describes the files on disk.
+// Package mirrors maintains the mirrors (replicas of other hosts' copy data) on this host, and sends the data of local
+// copies to their mirrors. It also backs up mirrors and copies with restic. The host's assignments say what to do. DESIGN.md
+// describes the files on disk.
 package mirrors
 
 import (
@@ -28,8 +29,8 @@ import (
 
 // Owner decides which data on this host is overwritten, kept or deleted. Package agent/data implements it.
 type Owner interface {
-	// Source returns the directory of a local copy, if that holds the wanted data. mirror is the lineage of the mirror that
-	// asks for it.
+	// Source returns the directory of a local copy, if it contains the data that want identifies. mirror is the lineage
+	// (data history) of the mirror that is to be updated from it.
 	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
 	// Advance returns a new lineage that names the present state of a local copy's data.
 	Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error)
@@ -47,8 +48,8 @@ type Owner interface {
 type Source struct {
 	Dir     string
 	Lineage topology.Lineage
-	Serial  uint64 // of its checkpoint, for leaders of earlier releases
-	Bytes   int64  // as last measured; 0: not known
+	Serial  uint64 // serial number of the data's checkpoint, which leaders of earlier releases use
+	Bytes   int64  // size of the data when it was last measured; 0 if unknown
 }
 
 // Config configures a Keeper.
@@ -64,7 +65,7 @@ type Config struct {
 	// Ready reports whether a local copy is ready. Dump runs a command in the copy's environment, and writes its output to
 	// w.
 	Ready    func(workload.CopyID) bool
-	Selected func(id workload.CopyID, port string) bool // as copies.Manager.Selected
+	Selected func(id workload.CopyID, port string) bool // reports whether a local copy is selected to serve a port; see copies.Manager.Selected
 	Dump     func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error
 	// Repository returns the restic repository of a backup target, with its secrets.
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
@@ -86,17 +87,17 @@ type Keeper struct {
 	assigned       topology.HostAssignments
 	hasAssignments bool // Set was called
 	holders        map[mirrorKey]*holder
-	homes          map[topology.CopyKey]*homeBackups
+	homes          map[topology.CopyKey]*localCopyBackups
 	senders        map[string]dirSender // by senderName
 	captures       map[captureKey]*jointCapture
 	quietPeriods   map[topology.CopyKey]quietPeriod
-	targetLocks    map[string]chan struct{} // by target
+	targetLocks    map[string]chan struct{} // lets one backup run at a time, by name of the backup target
 }
 
 // mirrorKey identifies a mirror on the host that holds it.
 type mirrorKey struct {
 	copy workload.CopyID
-	id   uint64 // topology.Holder.ID
+	id   uint64 // the mirror's ID, from topology.Holder.ID
 }
 
 func keyOf(o topology.MirrorOrder) mirrorKey { return mirrorKey{workload.CopyID(o.Copy), o.Holder.ID} }
@@ -112,9 +113,9 @@ func parseMirrorKey(s string) (n mirrorKey, ok bool) {
 
 // Directories in Config.Dir.
 const (
-	heldDir = "mirrors" // APP.N.ID: a transfer.Mirror
-	sentDir = "senders" // APP.N.ID.HOLDER: the work directory of a transfer.Sender
-	homeDir = "backups" // APP.N.json: the backupRecord of a home
+	heldDir = "mirrors" // has one transfer.Mirror directory per mirror, named APP.N.ID
+	sentDir = "senders" // has the work directory of each transfer.Sender, named APP.N.ID.HOLDER
+	homeDir = "backups" // has the backupRecord of each local copy, named APP.N.json
 )
 
 // sweepRetry is the wait before another attempt to remove a directory that is no longer needed.
@@ -124,7 +125,7 @@ const sweepRetry = 20 * time.Second
 func New(cfg Config) *Keeper {
 	return &Keeper{
 		cfg: cfg, wake: make(chan struct{}, 1), targetLocks: map[string]chan struct{}{},
-		holders: map[mirrorKey]*holder{}, homes: map[topology.CopyKey]*homeBackups{},
+		holders: map[mirrorKey]*holder{}, homes: map[topology.CopyKey]*localCopyBackups{},
 		senders: map[string]dirSender{}, captures: map[captureKey]*jointCapture{},
 	}
 }
@@ -167,7 +168,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		var retry <-chan time.Time
 		if s, heard := k.currentAssignments(); heard {
 			k.reconcile(ctx, s)
-			if err := k.removeUnordered(s); err != nil {
+			if err := k.removeUnassignedData(s); err != nil {
 				k.cfg.Logger.Debug("remove a mirror that is no longer ordered", "error", err)
 				retry = time.After(sweepRetry)
 			}
@@ -183,7 +184,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // reconcile starts, updates and stops the holders of mirrors and the backups of local copies, to match the assignments.
 func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments) {
-	k.reconcileHomes(ctx, s.Backups)
+	k.reconcileLocalBackups(ctx, s.Backups)
 
 	ended := k.allHolders()
 	for _, o := range s.Mirrors {
@@ -218,13 +219,13 @@ func (k *Keeper) allHolders() map[mirrorKey]*holder {
 
 var errPromised = errors.New("a copy is to start on it")
 
-// removeUnordered removes the senders, backup records and mirrors that the assignments no longer name. A mirror goes to removed/,
+// removeUnassignedData removes the senders, backup records and mirrors that the assignments no longer name. A mirror goes to removed/,
 // because it may be all that is left of a copy's data.
-func (k *Keeper) removeUnordered(s topology.HostAssignments) (err error) {
+func (k *Keeper) removeUnassignedData(s topology.HostAssignments) (err error) {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
 
-	sent, _ := os.ReadDir(filepath.Join(k.cfg.Dir, sentDir)) // there may be none
+	sent, _ := os.ReadDir(filepath.Join(k.cfg.Dir, sentDir)) // the directory may not exist
 	for _, e := range sent {
 		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == k.cfg.Host && senderName(o) == e.Name() }) {
 			k.closeSender(e.Name())
@@ -234,7 +235,7 @@ func (k *Keeper) removeUnordered(s topology.HostAssignments) (err error) {
 
 	records, _ := os.ReadDir(filepath.Join(k.cfg.Dir, homeDir))
 	for _, e := range records {
-		if !slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return strings.HasPrefix(e.Name(), recordName(o.Copy)) }) {
+		if !slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return strings.HasPrefix(e.Name(), backupRecordFileName(o.Copy)) }) {
 			err = errors.Join(err, os.Remove(filepath.Join(k.cfg.Dir, homeDir, e.Name())))
 		}
 	}
@@ -253,14 +254,14 @@ func (k *Keeper) removeUnordered(s topology.HostAssignments) (err error) {
 	return err
 }
 
-// setAside lets the Owner move a mirror's tree to removed/ if it has a whole state, and deletes the mirror's directory.
+// setAside deletes a mirror's directory. If the mirror is complete, Config.Owner first moves its files to removed/.
 func (k *Keeper) setAside(n mirrorKey) error {
-	return k.surrender(context.Background(), n, func(tree string, st transfer.MirrorState) error { return k.cfg.Owner.SetMirrorAside(n.copy, tree, st) })
+	return k.handOverAndDeleteMirror(context.Background(), n, func(tree string, st transfer.MirrorState) error { return k.cfg.Owner.SetMirrorAside(n.copy, tree, st) })
 }
 
-// surrender calls take with the tree of a mirror that no holder uses, if it has a whole state. It then deletes the mirror's
-// directory.
-func (k *Keeper) surrender(ctx context.Context, n mirrorKey, take func(tree string, st transfer.MirrorState) error) error {
+// handOverAndDeleteMirror deletes the directory of a mirror that is no longer in use. If the mirror is complete, it first calls take,
+// which can move the mirror's files elsewhere.
+func (k *Keeper) handOverAndDeleteMirror(ctx context.Context, n mirrorKey, take func(tree string, st transfer.MirrorState) error) error {
 	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: k.mirrorDir(n)})
 	if err != nil {
 		return err
@@ -276,7 +277,7 @@ func (k *Keeper) Clear() error {
 	for _, h := range k.allHolders() {
 		h.close()
 	}
-	return k.removeUnordered(topology.HostAssignments{})
+	return k.removeUnassignedData(topology.HostAssignments{})
 }
 
 // Reports returns the state of the mirrors that this host holds, in the order of its assignments.

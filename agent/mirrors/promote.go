@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// ErrUnfit means that rounds cannot bring a mirror up to date, though a transfer may work.
+// ErrUnfit means that a mirror cannot be brought up to date. A direct transfer of the copy's data may still work.
 var ErrUnfit = errors.New("the mirror cannot be brought up to date")
 
 // Whole returns the ID of a mirror on this host that holds a complete state of the copy, or 0 if there is none.
@@ -26,7 +26,7 @@ func (k *Keeper) Whole(id workload.CopyID) (mirror uint64) {
 	return 0
 }
 
-// Distrust makes the next round of a mirror compare all its files with those of the home.
+// Distrust makes the next update of a mirror compare all its files with those on the source host.
 func (k *Keeper) Distrust(id workload.CopyID, mirror uint64) {
 	if h := k.allHolders()[mirrorKey{id, mirror}]; h != nil {
 		h.mu.Lock()
@@ -35,23 +35,23 @@ func (k *Keeper) Distrust(id workload.CopyID, mirror uint64) {
 	}
 }
 
-// Refresh runs a round, so that a mirror has a state that its copy had after this call. It returns that state.
+// Refresh updates a mirror with data captured after this call began, and returns the mirror's new state.
 func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64) (transfer.MirrorState, error) {
 	h := k.allHolders()[mirrorKey{id, mirror}]
 	if h == nil {
 		return transfer.MirrorState{}, ErrUnfit
 	}
-	if err := h.runRound(ctx); isPersistent(err) {
+	if err := h.runRound(ctx); isPersistentFailure(err) {
 		return transfer.MirrorState{}, errors.Join(ErrUnfit, err)
 	} else if err != nil {
 		return transfer.MirrorState{}, err
 	}
-	_, st, release, err := h.holdTree(ctx)
+	_, st, release, err := h.lockMirrorFiles(ctx)
 	if err != nil {
 		return st, err
 	}
 	release()
-	if st, _ = h.state(); st.Emptied != "" { // a backup may hold the tree at an older state
+	if st, _ = h.state(); st.Emptied != "" { // read the newest state: a running backup may keep the files at an older one
 		return st, ErrUnfit
 	}
 	return st, nil
@@ -59,14 +59,14 @@ func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64)
 
 var errBackupCancelled = errors.New("it has given way to the start of the copy from its mirror")
 
-// Rest returns the tree of a mirror in its newest state, which stays unchanged until release is called. If a backup holds
-// the tree at an older state, Rest cancels that backup and fails; the caller must then try again.
+// Rest returns the directory with a mirror's newest data, and keeps it unchanged until release is called. If a running
+// backup keeps the directory at an older state, Rest cancels that backup and fails; the caller must then try again.
 func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, _ topology.Lineage, release func(), err error) {
 	h := k.allHolders()[mirrorKey{id, mirror}]
 	if h == nil {
 		return "", "", nil, errHolderStopped
 	}
-	tree, st, release, err := h.holdTree(ctx)
+	tree, st, release, err := h.lockMirrorFiles(ctx)
 	if err != nil || st.Taken.UnixMilli() == h.report().Taken {
 		return tree, topology.ParseLineage(st.Label), release, err
 	}
@@ -77,12 +77,12 @@ func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (t
 	return "", "", nil, errors.New("a backup still reads the mirror")
 }
 
-func (h *holder) holdTree(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {
+func (h *holder) lockMirrorFiles(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {
 	m, done, err := h.acquireMirror()
 	if err != nil {
 		return "", st, nil, err
 	}
-	ctx, cancel := h.untilStopped(ctx)
+	ctx, cancel := h.contextUntilStopped(ctx)
 	defer cancel()
 	tree, st, releaseTree, err := m.Rest(ctx)
 	if err != nil {
@@ -92,8 +92,8 @@ func (h *holder) holdTree(ctx context.Context) (tree string, st transfer.MirrorS
 	return tree, st, func() { releaseTree(); done() }, nil
 }
 
-// Take stops a mirror and renames its tree to the unused path to, so that a copy can start on it. After a crash it can be
-// called again: it does nothing if the tree has gone, or has no whole state.
+// Take stops a mirror and moves its files to a new directory (to), so that a copy can start on them. It is safe to call
+// again after a crash: it moves nothing if the files are gone or the mirror is incomplete.
 func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to string) error {
 	n := mirrorKey{id, mirror}
 	if h := k.allHolders()[n]; h != nil {
@@ -101,7 +101,7 @@ func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to
 	}
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
-	if err := k.surrender(ctx, n, func(tree string, _ transfer.MirrorState) error { return program.MoveDir(tree, to) }); err != nil {
+	if err := k.handOverAndDeleteMirror(ctx, n, func(tree string, _ transfer.MirrorState) error { return program.MoveDir(tree, to) }); err != nil {
 		return fmt.Errorf("start %s from its mirror in %s: %w", id, k.mirrorDir(n), err)
 	}
 	return nil

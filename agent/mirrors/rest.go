@@ -15,13 +15,13 @@ import (
 // quietPeriod is a time in which nothing writes to the data of a local copy.
 type quietPeriod struct {
 	since time.Time
-	runs  uint64 // see Rests
-	sent  bool   // a holder has had a round since
+	runs  uint64 // changes each time a writer of the data runs; see Keeper.Rests
+	sent  bool   // the data has been sent to a mirror since the period began
 }
 
-// Rests returns the local copies that have a mirror and to whose data nothing writes, each with the time since when. The
-// callback stopped reports whether all writers of a copy have stopped. Its result runs changes with each run of a writer,
-// because a short run may fit between two calls.
+// Rests returns the mirrored local copies whose data is not being written, each with the time since when that is so. The
+// callback stopped reports whether all writers of a copy have stopped. It also returns a number that changes whenever a
+// writer runs, to reveal a short run between two calls.
 func (k *Keeper) Rests(stopped func(workload.CopyID) (runs uint64, ok bool)) (list []topology.CopyRest) {
 	s, _ := k.currentAssignments()
 	now := map[topology.CopyKey]quietPeriod{}
@@ -46,15 +46,15 @@ func (k *Keeper) Rests(stopped func(workload.CopyID) (runs uint64, ok bool)) (li
 	return list
 }
 
-func (k *Keeper) isQuiet(key topology.CopyKey) bool {
+func (k *Keeper) hasNoWriters(key topology.CopyKey) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, ok := k.quietPeriods[key]
 	return ok
 }
 
-// noteRound records the end of a round that this host has served.
-func (k *Keeper) noteRound(key topology.CopyKey, begun time.Time) {
+// markSentToMirror records the end of a round that this host has served.
+func (k *Keeper) markSentToMirror(key topology.CopyKey, begun time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if r, ok := k.quietPeriods[key]; ok && begun.After(r.since) {
@@ -70,7 +70,8 @@ func (k *Keeper) Sent() bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Values(k.quietPeriods)), func(r quietPeriod) bool { return !r.sent })
 }
 
-// Fetch triggers the final rounds that the leader asks for, of mirrors whose copies have stopped writing. It does not block.
+// Fetch triggers a final update of the mirrors of the given copies, which have stopped writing. The leader asks for these
+// updates. Fetch does not block.
 func (k *Keeper) Fetch(rounds []topology.CopyRest) {
 	for _, r := range rounds {
 		for n, h := range k.allHolders() {

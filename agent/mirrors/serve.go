@@ -23,8 +23,8 @@ const stoppedPause = 10 * time.Minute
 
 func senderName(o topology.MirrorOrder) string { return keyOf(o).String() + "." + o.Holder.Host }
 
-// Serve returns the HTTP handler from which a holder fetches one round of a local copy's mirror. The current assignments
-// must name that holder.
+// Serve returns the HTTP handler from which a mirror's host fetches one update of a local copy's data. The current
+// assignments must name that host as the holder of the mirror.
 func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
 	s, _ := k.currentAssignments()
 	i := slices.IndexFunc(s.Mirrors, func(o topology.MirrorOrder) bool {
@@ -41,7 +41,7 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 			return k.cfg.Pause(ctx, []workload.CopyID{id}, limit)
 		},
 	}
-	if k.isQuiet(o.Copy) || slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
+	if k.hasNoWriters(o.Copy) || slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
 		capture.MaxPause = stoppedPause
 	}
 
@@ -56,7 +56,8 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 	}), nil
 }
 
-// serveRound answers a holder's request with one round. It returns an error only if it has written no response.
+// serveRound sends one update to the mirror's host that made the request. It returns an error only if it has written no
+// response.
 func (k *Keeper) serveRound(w http.ResponseWriter, r *http.Request, o topology.MirrorOrder, c transfer.Capture) error {
 	id, begun := workload.CopyID(o.Copy), time.Now()
 	from, err := k.cfg.Owner.Source(id, o.Data, topology.ParseLineage(r.Header.Get(transfer.HeaderLabel)))
@@ -85,7 +86,7 @@ func (k *Keeper) serveRound(w http.ResponseWriter, r *http.Request, o topology.M
 
 	sender.Serve(w, r, c)
 	if r.Header.Get(transfer.HeaderAudit) == "" {
-		k.noteRound(o.Copy, begun)
+		k.markSentToMirror(o.Copy, begun)
 	}
 	return nil
 }
@@ -96,7 +97,8 @@ type dirSender struct {
 	dir string
 }
 
-// senderFor returns the Sender for a holder. Each holder has only one, so that its new round cancels its previous round.
+// senderFor returns the Sender that serves one remote mirror. Each mirror has a single Sender, so that a new update request
+// cancels the previous one.
 func (k *Keeper) senderFor(name, dir string) (*transfer.Sender, error) {
 	k.mu.Lock()
 	s, ok := k.senders[name]
@@ -117,7 +119,7 @@ func (k *Keeper) senderFor(name, dir string) (*transfer.Sender, error) {
 	return opened, err
 }
 
-// closeSender ends the round of a holder, and forgets its Sender.
+// closeSender closes and forgets the Sender for one remote mirror, which ends any update in progress.
 func (k *Keeper) closeSender(name string) {
 	k.mu.Lock()
 	s, ok := k.senders[name]
@@ -125,7 +127,7 @@ func (k *Keeper) closeSender(name string) {
 	if !ok {
 		return
 	}
-	_ = s.Close() // it only waits
+	_ = s.Close() // cannot fail: Close only cancels the running update and waits for it
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.senders[name] == s {
