@@ -27,11 +27,11 @@ type Read struct {
 // Update holds the changes that bring a host's names table to the position Cursor.
 type Update struct {
 	Cursor
-	Table            // Apps has the changed entries
-	Whole   bool     `json:"whole,omitempty"` // Apps has all entries
+	Table            // Table.Apps has only the changed entries, unless Whole is set
+	Whole   bool     `json:"whole,omitempty"` // the update is a complete table, not only the changes
 	Removed []string `json:"removed,omitempty"`
-	// Gone has a key for each entry of Apps that is a patch, with the numbers of that app's removed copies. A patch holds
-	// only the new and changed copies.
+	// Gone lists the numbers of the removed copies, by app. If an app has a key here, its entry in Apps is a patch, which
+	// holds only the new and changed copies.
 	Gone map[string][]int `json:"gone,omitempty"`
 }
 
@@ -60,10 +60,10 @@ type Journal struct {
 	at               Cursor
 	oldest           uint64 // the lowest version whose changes are known
 	table            Table
-	changedAt        map[string]uint64 // by app, removed apps included
+	changedAt        map[string]uint64 // version of the last change of each app, including removed apps
 	networkChangedAt uint64            // the version at which Table.Network last changed
 
-	recent  []pastTable       // the oldest first
+	recent  []pastTable       // earlier tables from which patches can be made, oldest first
 	patches map[Cursor]Update // cached updates for hosts that have one of the recent tables
 }
 

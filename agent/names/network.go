@@ -21,7 +21,7 @@ type Network struct {
 
 // Peer is one host's part of the Network.
 type Peer struct {
-	Block netip.Prefix `json:"block"`         // holds the addresses of its copies
+	Block netip.Prefix `json:"block"`         // subnet from which the host's copies get their addresses
 	Addr  netip.Addr   `json:"addr,omitzero"` // address of the host's end of the link
 	Key   string       `json:"key,omitempty"` // its public key for WireGuard, in base64
 }
@@ -29,8 +29,8 @@ type Peer struct {
 // Gateway returns the host's own address in its block, which is the gateway of its copies.
 func (p Peer) Gateway() netip.Addr { return p.Block.Addr().Next() }
 
-// Resolver returns the address to which the copies of the host send their DNS queries, at port 53.
-// It is the first of the block, and no interface has it.
+// Resolver returns the address to which the host's copies send their DNS queries, at port 53. It is the first address of the
+// host's subnet, and is not assigned to any interface.
 func (p Peer) Resolver() netip.Addr { return p.Block.Addr() }
 
 // Equal reports whether n and o are the same. Either may be nil.

@@ -8,9 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// addPeers adds a table entry for the fixed address of each copy of an app with peers = true. Such an entry lists no copy,
-// because the app's own entry has it. An address stays while its copy still runs an earlier version with peers.
-func addPeers(t Table, state *topology.State, a topology.App) {
+// addPerCopyAddresses adds a table entry for the fixed address of each copy of an app with peers = true. These entries have no Copies;
+// the copies are listed in the app's own entry. If the app turns peers off, an address stays as long as its copy runs the
+// old version.
+func addPerCopyAddresses(t Table, state *topology.State, a topology.App) {
 	for n := 0; ; n++ {
 		key := topology.CopyKey{App: a.Spec.Name, N: n}
 		service, ok := state.Services().Of(topology.PeerService(key))

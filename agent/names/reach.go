@@ -12,14 +12,14 @@ import (
 // is zero in a table without a Network.
 type Reach struct {
 	Set     string `json:"set,omitempty"`
-	Service string `json:"service,omitempty"` // as in intent.App
-	Own     bool   `json:"own,omitempty"`     // a version of it has a network of its own
+	Service string `json:"service,omitempty"` // the app's name within its set, such as "db" for shop-db; see intent.App
+	Own     bool   `json:"own,omitempty"`     // some version of the app that is in use has its own network namespace
 
-	// The fields below are set only with Own. A guest is an app that runs in this app's network.
-	Refers   []string                  `json:"refers,omitempty"` // the apps that it or a guest refers to or starts after; sorted
+	// The fields below are set only if Own is true. A guest is an app that runs in this app's network namespace.
+	Refers   []string                  `json:"refers,omitempty"` // sorted names of the apps that this app or its guests refer to or start after
 	Networks map[string]intent.Network `json:"networks,omitempty"`
 	DNS      []string                  `json:"dns,omitempty"`
-	Hosts    map[string]string         `json:"hosts,omitempty"` // its extra hosts, if it has guests
+	Hosts    map[string]string         `json:"hosts,omitempty"` // the app's extra host name entries; set only if other apps share its network
 }
 
 // Equal reports whether r and o are the same.
@@ -34,7 +34,7 @@ func (r Reach) Equal(o Reach) bool {
 // NetworkID identifies a network of apps within the mesh.
 type NetworkID struct {
 	Name     string `json:"name"`
-	Set      string `json:"set,omitempty"` // empty with External
+	Set      string `json:"set,omitempty"` // the set of apps that the network belongs to; empty if External is true
 	External bool   `json:"external,omitempty"`
 }
 

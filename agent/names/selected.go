@@ -6,22 +6,22 @@ import (
 	"slices"
 )
 
-// DropSilent removes each selected port (one whose copies are chosen by a check) from the copies on silent hosts, if a copy
-// on a reporting host has it too. A silent host cannot report that its copy has been deselected. DropSilent modifies t,
-// which must come straight from Build. It reports whether several copies claim one port, so that a later silence could
-// change the result.
+// DropSilent resolves conflicts over ports whose serving copy is chosen by a check, such as a database's primary. If a copy
+// on a reporting host is selected for such a port, DropSilent removes the port from the copies on silent hosts, which cannot
+// report that they were deselected. It modifies t, which must come straight from Build. It reports whether several copies
+// claim one port, in which case the result can change when a host falls silent.
 func (t Table) DropSilent(silent func(host string) bool) (contested bool) {
 	for _, a := range t.Apps {
 		for _, p := range a.Ports {
 			if p.Selected {
-				contested = dropSilent(a.Copies, p.Name, silent) || contested
+				contested = dropPortOnSilentHosts(a.Copies, p.Name, silent) || contested
 			}
 		}
 	}
 	return contested
 }
 
-func dropSilent(copies []Copy, port string, silent func(host string) bool) (contested bool) {
+func dropPortOnSilentHosts(copies []Copy, port string, silent func(host string) bool) (contested bool) {
 	var selected []*Copy
 	for i := range copies {
 		if copies[i].Ports[port] != 0 {
@@ -35,7 +35,7 @@ func dropSilent(copies []Copy, port string, silent func(host string) bool) (cont
 	if slices.ContainsFunc(selected, func(c *Copy) bool { return !silent(c.Host) }) {
 		for _, c := range selected {
 			if silent(c.Host) {
-				c.Ports = maps.Clone(c.Ports) // the report shares the map
+				c.Ports = maps.Clone(c.Ports) // clone the map before changing it, because the host's report shares it
 				delete(c.Ports, port)
 			}
 		}

@@ -14,21 +14,23 @@ type backendTier int
 
 const (
 	inService backendTier = iota
-	avoided               // its host is cordoned, or the path to it has only just returned
-	withdrawn             // an update is about to stop it
-	doubtful              // see Listening.Doubtful
+	avoided               // the copy's host is cordoned, or the network path to it has only just recovered
+	withdrawn             // an update is about to stop the copy
+	doubtful              // the copy's checks have not passed lately, or its state is unknown
 	unreachable
 	hostDown
 )
 
-// tierOf returns the tier of a copy whose port is at addr. A selected copy loses its open connections when it leaves the
-// backends, so it is not demoted for mere doubts, cordons or flapping paths.
+// tierOf ranks a copy as a backend for the port at addr. selected means that a check chooses the port's copies. Such a copy
+// loses its open connections when it leaves the backends, so it is not demoted for doubtful health, a cordon or a flapping
+// network path.
 func (o Observer) tierOf(c Copy, addr netip.AddrPort, selected bool) backendTier {
 	own := c.Host == o.Name
 	whole := reach.Path{Host: c.Host, Link: c.Own.IsValid()}
 	path, port := o.Paths[whole], o.Paths[reach.Path{Host: c.Host, Link: whole.Link, Port: addr}]
 
-	// A host that others cannot reach still reaches its own copies, and perhaps no others.
+	// A host that is cordoned as unreachable does not avoid its own copies, because they may be the only ones that it can
+	// reach.
 	cordon := o.Cordons[c.Host]
 	cordoned := cordon != "" && (!own || cordon != topology.CordonUnreachable)
 
@@ -43,7 +45,7 @@ func (o Observer) tierOf(c Copy, addr netip.AddrPort, selected bool) backendTier
 		return withdrawn
 	case selected:
 		return inService
-	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // only host paths count: a port that answers again may just have been busy
+	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // check only the path to the host: a port that answers again may just have been busy
 		return avoided
 	}
 	return inService
@@ -64,7 +66,7 @@ func (t Table) PathsTo(o Observer) map[netip.AddrPort]reach.Path {
 	return paths
 }
 
-// HostOf returns the host whose block has the address of a copy. n may be nil.
+// HostOf returns the host whose subnet contains addr, the address of a copy. n may be nil.
 func (n *Network) HostOf(addr netip.Addr) (host string, found bool) {
 	if n == nil || !n.Range.Contains(addr) {
 		return "", false

@@ -17,20 +17,20 @@ import (
 type Table struct {
 	Range  netip.Prefix   `json:"range,omitzero"`
 	Range6 netip.Prefix   `json:"range6,omitzero"`
-	Apps   map[string]App `json:"apps,omitempty"` // apps with ports, apps that others start after, and each topology.PeerService
-	// Network is nil until an app has a network of its own. In an Update that is not whole, nil means no change.
+	Apps   map[string]App `json:"apps,omitempty"` // apps that have ports or that others start after, and per-copy addresses (PeerService)
+	// Network is nil until some app has its own network namespace. In an incremental Update, nil means no change.
 	Network *Network `json:"network,omitempty"`
 }
 
 // App is one app's entry in the names table.
 type App struct {
-	Slot   int                    `json:"slot,omitempty"` // see topology.Service; 0: the app has no address
+	Slot   int                    `json:"slot,omitempty"` // index of the app's service address (see topology.Service); 0 if it has none
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
 	Copies []Copy                 `json:"copies,omitempty"` // copies that may get requests once they are ready, ordered by number
 	Done   bool                   `json:"done,omitempty"`   // the app has completed: it is a one-shot, or one of its copies has ended with success
-	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
-	Routed bool                   `json:"routed,omitempty"` // the app has routes, so its copies have Version
-	Asleep bool                   `json:"asleep,omitempty"` // it has routes, and a count of 0
+	Scrape map[string]string      `json:"scrape,omitempty"` // HTTP path at which metrics are scraped, by port name
+	Routed bool                   `json:"routed,omitempty"` // the app has ingress routes, so Copy.Version is set for its copies
+	Asleep bool                   `json:"asleep,omitempty"` // the app has ingress routes but is scaled to zero copies
 	Trial  Trial                  `json:"trial,omitzero"`
 
 	Reach
@@ -43,7 +43,8 @@ type Trial struct {
 	Started uint64 `json:"started"` // the rollout's Started value, which tells repeated attempts apart
 }
 
-// Copy is a placed copy. Only a ready, Withdrawn or Unready copy has Addr and Listening.
+// Copy is the entry of a placed copy in the names table. Addr and Listening are set only if Ready, Withdrawn or Unready is
+// true.
 type Copy struct {
 	N     int        `json:"n"`
 	Host  string     `json:"host"`
@@ -69,8 +70,8 @@ type Listening struct {
 	// Loopback holds the address of each port that listens on loopback alone. Other hosts
 	// cannot reach such a port.
 	Loopback map[string]netip.Addr `json:"loopback,omitempty"`
-	// Assumed is set if the copy was ready before its agent or the leader changed, and has not
-	// been checked since. It gets requests, but no app starts after it.
+	// Assumed is set if the copy was ready before its agent restarted or the leader changed, and has not been checked since.
+	// It gets requests, but apps that wait for it do not start yet.
 	Assumed bool `json:"assumed,omitempty"`
 	// Unready marks a copy that runs but is not ready. Its fixed address (peers = true) still leads to it. A copy of a
 	// Compose service with its own network also gets requests while its app has no ready copy, as it would under Docker.
@@ -138,8 +139,8 @@ func NewReported(addr netip.Addr, ready []Ready) Reported {
 	return r
 }
 
-// Build returns the table for a state and the last report of each host. A copy on a host
-// without a report keeps its entry in previous, so neither an election nor a cut removes it.
+// Build returns the table for a state and the last report of each host. A copy on a host without a report keeps its entry
+// from the previous table, so neither an election nor a network partition removes it.
 func Build(state *topology.State, reports map[string]Reported, previous Table) Table {
 	apps := state.Apps()
 	awaited := map[string]bool{}
@@ -161,8 +162,8 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		if !served && !awaited[name] {
 			continue
 		}
-		// Done starts as true for a one-shot: the planner places no new version before its jobs have succeeded, so a placed
-		// copy, even of a rollback, has no job to wait for.
+		// A one-shot job always counts as Done. The planner places a new version of an app only after the jobs that it waits
+		// for have succeeded, so no placed copy has to wait for one, even in a rollback.
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
@@ -177,9 +178,9 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 			}
 		}
 		t.Apps[name] = entry
-		addPeers(t, state, a)
+		addPerCopyAddresses(t, state, a)
 	}
-	addReserved(t, state, apps)
+	addStillReferencedAddrs(t, state, apps)
 	return t
 }
 
@@ -216,10 +217,10 @@ func copyEntry(p topology.Placement, routed bool, reports map[string]Reported, p
 	return Copy{N: p.N, Host: p.Host}
 }
 
-// addReserved adds the addresses of deleted apps and copies to which some version still refers. Copies of such a version can
+// addStillReferencedAddrs adds the addresses of deleted apps and copies to which some version still refers. Copies of such a version can
 // then still start; their connections to those addresses are refused.
-func addReserved(t Table, state *topology.State, apps []topology.App) {
-	if state.Services().Len() == countServed(t) {
+func addStillReferencedAddrs(t Table, state *topology.State, apps []topology.App) {
+	if state.Services().Len() == countServiceAddresses(t) {
 		return
 	}
 	for _, a := range apps {
@@ -233,7 +234,7 @@ func addReserved(t Table, state *topology.State, apps []topology.App) {
 	}
 }
 
-func countServed(t Table) (n int) {
+func countServiceAddresses(t Table) (n int) {
 	for _, a := range t.Apps {
 		if a.Slot != 0 {
 			n++

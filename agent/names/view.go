@@ -32,11 +32,11 @@ type Observer struct {
 // View is the table as one host uses it, in the address family of that host.
 type View struct {
 	Range    netip.Prefix `json:"range,omitzero"`
-	Services []Service    `json:"services"` // by app
+	Services []Service    `json:"services"` // sorted by app name
 	// Foreign names a host whose ready copies this host cannot use, because that host has the other IP family. It is empty
 	// if there is none.
 	Foreign string `json:"foreign,omitempty"`
-	// Network is nil unless this host has a block of copy addresses in it. Self then describes that block.
+	// Network is the network of the copies. It is nil unless this host has a subnet in it, which Self then describes.
 	Network *Network `json:"network,omitempty"`
 	Self    Peer     `json:"self,omitzero"`
 }
@@ -46,19 +46,19 @@ type Service struct {
 	App    string     `json:"app"`
 	Addr   netip.Addr `json:"addr"`
 	Ports  []Port     `json:"ports"`
-	Asleep bool       `json:"-"` // see App.Asleep
+	Asleep bool       `json:"-"` // the app has ingress routes but is scaled to zero copies
 
 	// The fields below are set only in a View with a Network.
 	Set      string      `json:"set,omitempty"`
 	Networks []NetworkID `json:"networks,omitempty"`
-	Internal bool        `json:"internal,omitempty"` // its copies reach only these networks, and Refers
-	Unready  bool        `json:"unready,omitempty"`  // no copy is ready, and the backends are Listening.Unready
+	Internal bool        `json:"internal,omitempty"` // the app's copies can reach only their Networks and the addresses in Refers
+	Unready  bool        `json:"unready,omitempty"`  // no copy is ready, so the backends are copies that run but are not ready
 	// Sender is the device group of the copies' interfaces, by which nftables recognizes the app's packets. It is 0 if no
 	// copy has a network of its own.
 	Sender int `json:"-"`
 	// Refers has the service addresses that the app may reach outside of its networks.
 	Refers []netip.Addr `json:"-"`
-	// Own has the addresses of all ready and Unready copies with a network of their own.
+	// Own lists the addresses of the app's running copies, ready or not, that have their own network namespace.
 	Own []netip.Addr `json:"-"`
 	// Others are the backends for connections to undeclared ports. Their port number is 0.
 	Others []Backend `json:"others,omitempty"`
@@ -68,8 +68,9 @@ type Service struct {
 type Port struct {
 	topology.ServicePort
 	Backends []Backend `json:"backends"`
-	// Down has the copies on hosts that are down, if no other copy is left. For a selected port they are not in Backends,
-	// because they may have been deselected. Their open connections stay, because a copy may outlive its agent.
+	// Down lists the copies on failed hosts, but only if no other copy is left. Their open connections stay, because a copy
+	// may outlive its agent. If a check selects the port's copies, these are left out of Backends, because they may no
+	// longer be selected.
 	Down []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
 	Unreachable bool `json:"unreachable,omitempty"`
@@ -90,8 +91,9 @@ type Backend struct {
 	Version string `json:"version,omitempty"`
 }
 
-// View returns the services with their backends, as observer o sees them. The observer's own copies count in the state that
-// it has observed. Each port gets its best available copies, so a mere doubt never takes away its last one.
+// View returns the services with their backends, as the host o sees them. For its own copies, the host's observations
+// override the table. Each port gets the best copies available, so even a copy of doubtful health stays if it is the last
+// one.
 func (t Table) View(o Observer) View {
 	v := View{Range: t.Range, Services: []Service{}}
 	if o.Addr.Is6() {
@@ -160,8 +162,8 @@ func (v View) dropUnroutable(copies []Copy) []Copy {
 	})
 }
 
-// servingCopies returns the running copies that get the connections to an app's address: the ready ones, or all of them for
-// a Compose service with its own network and no ready copy.
+// servingCopies returns the running copies that get the connections to an app's address, normally the ready ones. A Compose
+// service with its own network falls back to all running copies if none is ready.
 func servingCopies(a App, running []Copy) []Copy {
 	unready := func(c Copy) bool { return !c.Ready }
 	if !slices.ContainsFunc(running, unready) {
@@ -208,8 +210,8 @@ func (o Observer) portWithBackends(p topology.ServicePort, copies []Copy) Port {
 	return port
 }
 
-// runningCopies returns the ready and the Unready copies of an app. A copy on the observer's host counts only if the table
-// lists it too, because only the leader knows whether it is a standby.
+// runningCopies returns the running copies of an app, including those marked Unready. A copy on the observer's host counts
+// only if the table lists it too, because only the leader knows whether it is a standby.
 func (o Observer) runningCopies(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
@@ -280,9 +282,8 @@ func (o Observer) subsetForHost(all []Backend) []Backend {
 	return slices.Concat(all[first:], all[:first])[:MaxBackends]
 }
 
-// Up reports whether an app has a checked, ready copy on a host that is not down, or is a
-// one-shot marked Done. A table that is not current may date from before a power cut, so
-// only the observer's own copies count then.
+// Up reports whether an app has completed (App.Done), or has a checked, ready copy on a host that is not down. If current is
+// false, the table may date from before a power cut, so only the observer's own copies count.
 func (t Table) Up(app string, o Observer, current bool) bool {
 	a := t.Apps[app]
 	return a.Done || slices.ContainsFunc(o.runningCopies(app, a), func(c Copy) bool {
@@ -311,8 +312,9 @@ func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
 	return service.Addr, port, ok
 }
 
-// Published returns the copies that get new connections to a published port. These are this host's copies if it has any or
-// the port is Local, because only they see the client's address. Otherwise they are all copies with a network of their own.
+// Published returns the copies that get new connections to a published port. It prefers this host's copies, because only
+// they see the client's address. If there are none and p.Local is false, it returns all copies that have their own network
+// namespace.
 func (v View) Published(p Port) []Backend {
 	within := func(prefix netip.Prefix) []Backend {
 		return slices.DeleteFunc(slices.Clone(p.Backends), func(b Backend) bool { return !prefix.Contains(b.Addr.Addr()) })

@@ -7,12 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// withdrawalTimeout is how long a copy stays withdrawn after its placement has changed. If its host takes longer to stop it,
-// as during a download, the copy serves again, and later gets its whole stop.delay.
+// withdrawalTimeout is how long a copy stays out of load balancing after the leader has ordered its update. If its host has
+// not stopped it by then, for example during a download, the copy gets connections again, and later waits its full
+// stop.delay.
 const withdrawalTimeout = 3 * time.Second
 
-// Credit is the part of a copy's stop.delay that had already passed, without new connections, when its placement changed to
-// Generation.
+// Credit is the time that counts towards a copy's stop.delay because the copy was already out of load balancing. Passed is
+// that time, up to the moment when the copy's placement changed to Generation.
 type Credit struct {
 	Generation uint64        `json:"generation"`
 	Passed     time.Duration `json:"passed"`
@@ -24,12 +25,12 @@ type Withdrawals map[topology.CopyKey]withdrawal
 
 type withdrawal struct {
 	since      time.Time
-	generation uint64 // of the running process
-	credit     Credit // zero until the placement changes
+	generation uint64 // placement generation of the process that is to be replaced
+	credit     Credit // time that counts towards stop.delay; zero until the placement changes
 }
 
-// Next returns the withdrawals after a planner decision that wants the copies in wanted withdrawn. A copy whose placement
-// has changed stays withdrawn until its host has replaced it, or withdrawalTimeout has passed.
+// Next returns the updated withdrawals; wanted lists the copies that the planner now wants out of load balancing. A copy
+// whose placement has changed stays withdrawn until its host has replaced it, or withdrawalTimeout has passed.
 func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) Withdrawals {
 	next := Withdrawals{}
 	for _, key := range wanted {
