@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// maxAliases is how many external addresses of this host, as operators behind a NAT dial it, are remembered.
+	// maxAliases limits how many external addresses of this host are remembered. These are the addresses that operators dial
+	// to reach it through a NAT.
 	maxAliases = 16
 	// leaderPollInterval is how often a voter that has just started checks whether it has a leader.
 	leaderPollInterval = 250 * time.Millisecond
@@ -88,7 +89,7 @@ func (n *Slot) watchTokens(ctx context.Context) {
 	for !o.hasHeardLeader.Load() && ctx.Err() == nil {
 		node := n.raft.Node()
 		fresh := node != nil && mesh.FreshVoter(node.Status()) && node.State().MeshID() != ""
-		sleep.For(ctx, leaderPollInterval) // also lets the log be applied
+		sleep.For(ctx, leaderPollInterval) // the pause also gives Raft time to apply the log
 		o.hasHeardLeader.Store(fresh)
 	}
 
@@ -155,8 +156,8 @@ func (n *Slot) clientPortTLS() *tls.Config {
 	return c
 }
 
-// OperatorURLs lists the NATS URLs for an operator who has reached this host's mesh port by the name or address dialled.
-// That one comes first if this host has a server, because the other addresses may be private.
+// OperatorURLs lists the NATS URLs to give to an operator. dialled is the name or address by which the operator reached this
+// host. If this host runs a NATS server, the URL with that name comes first, because the other addresses may be private.
 func (n *Slot) OperatorURLs(dialled string) []string {
 	var urls []string
 	if n.server.Load() != nil {
@@ -164,15 +165,15 @@ func (n *Slot) OperatorURLs(dialled string) []string {
 			urls = append(urls, "tls://"+net.JoinHostPort(host, strconv.Itoa(n.cfg.Port)))
 		}
 		if ip := net.ParseIP(dialled); ip != nil && dialled != n.self.IP() {
-			n.addAlias(ip)
+			n.addCertificateIP(ip)
 		}
 	}
 	return append(urls, n.otherServerAddrs(mesh.TagNATS, "tls://%s")...)
 }
 
-// addAlias adds an IP address to the server's certificate. The server cannot learn it otherwise: a TLS client sends the name
+// addCertificateIP adds an IP address to the server's certificate. The server cannot learn it otherwise: a TLS client sends the name
 // that it has dialled, but not the address, and a NAT hides it.
-func (n *Slot) addAlias(ip net.IP) {
+func (n *Slot) addCertificateIP(ip net.IP) {
 	o := &n.operators
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -189,8 +190,8 @@ func (n *Slot) addAlias(ip net.IP) {
 	}
 }
 
-// serveClients starts the background work of a ready server, receipts for publishers and token checks for operators, until
-// stop is called.
+// serveClients starts two background tasks for a ready server: sending receipts to publishers, and checking the tokens of
+// operators. They run until stop is called.
 func (n *Slot) serveClients(ctx context.Context, srv *events.Server) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -89,7 +89,7 @@ func (n *Slot) LocalURL() string {
 // host's own, else through the mesh port of a host that has one.
 func (n *Slot) dialServer(ctx context.Context) (net.Conn, error) {
 	if n.server.Load() != nil {
-		return n.dialOwn(ctx)
+		return n.dialLocalServer(ctx)
 	}
 	members := slices.Clone(n.pool.Tagged(mesh.TagNATS))
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
@@ -106,8 +106,8 @@ func (n *Slot) dialServer(ctx context.Context) (net.Conn, error) {
 	return nil, err
 }
 
-// dialOwn connects to this host's server, which lets local clients subscribe and nothing else.
-func (n *Slot) dialOwn(ctx context.Context) (net.Conn, error) {
+// dialLocalServer connects to this host's server, which lets local clients subscribe and nothing else.
+func (n *Slot) dialLocalServer(ctx context.Context) (net.Conn, error) {
 	srv := n.server.Load()
 	if srv == nil {
 		return nil, errors.New("this host has no NATS server")
@@ -120,7 +120,7 @@ func (n *Slot) dialOwn(ctx context.Context) (net.Conn, error) {
 // ctx ends.
 func (n *Slot) ServeMesh(ctx context.Context, l net.Listener) error {
 	relay(ctx, l, maxMeshNATS, func(ctx context.Context, from net.Conn) (net.Conn, error) {
-		conn, err := n.dialOwn(ctx)
+		conn, err := n.dialLocalServer(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -155,8 +155,8 @@ func (c *memberConn) Close() error {
 	return c.Conn.Close()
 }
 
-// relay pipes each connection of l to one that dial opens, for at most most connections at a time. It closes them all when
-// ctx ends or l is closed.
+// relay accepts connections from l and pipes each to a new connection from dial. most limits the number of concurrent
+// connections. It closes them all when ctx ends or l is closed.
 func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.Context, from net.Conn) (net.Conn, error)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var open sync.WaitGroup
@@ -171,7 +171,7 @@ func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // such as a lack of file descriptors
+		if err != nil { // a temporary error, such as a lack of file descriptors
 			sleep.For(ctx, time.Second)
 			continue
 		}

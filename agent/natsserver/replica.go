@@ -28,33 +28,33 @@ type ReplicaConfig struct {
 	DiskFull func() bool // reports whether the disk of Dir has no free space
 }
 
-// replicaControl decides whether a voter's NATS server runs JetStream, and with which voters. A nil replicaControl means
+// jetStreamControl decides whether a voter's NATS server runs JetStream, and with which voters. A nil jetStreamControl means
 // that the event stream is off. Only the field failure may be used outside of Slot.Run.
-type replicaControl struct {
+type jetStreamControl struct {
 	cfg     ReplicaConfig
-	running *events.ReplicaConfig // of the present server; nil: it runs without JetStream
+	running *events.ReplicaConfig // JetStream configuration of the current server; nil if it runs without JetStream
 	failure atomic.Pointer[error] // why JetStream does not run; nil if it runs or may be started
 	wait    time.Duration
 	retryAt time.Time
 }
 
-func newReplicaControl(cfg *ReplicaConfig) *replicaControl {
+func newJetStreamControl(cfg *ReplicaConfig) *jetStreamControl {
 	if cfg == nil {
 		return nil
 	}
-	return &replicaControl{cfg: *cfg}
+	return &jetStreamControl{cfg: *cfg}
 }
 
-// epochOf returns a short hash that identifies a set of Raft servers by their ids. A voter that has lost its disk comes back
+// voterSetHash returns a short hash that identifies a set of Raft servers by their ids. A voter that has lost its disk comes back
 // with another id, and so changes the epoch.
-func epochOf(ids []string) string {
+func voterSetHash(ids []string) string {
 	sum := sha256.Sum256([]byte(strings.Join(slices.Sorted(slices.Values(ids)), "\n")))
 	return hex.EncodeToString(sum[:8])
 }
 
 // configure adds the replica to the configuration of the next server, unless JetStream has failed and may not be retried
 // yet.
-func (r *replicaControl) configure(c *events.ServerConfig, voters []string) {
+func (r *jetStreamControl) configure(c *events.ServerConfig, voters []string) {
 	if r == nil {
 		return
 	}
@@ -65,19 +65,21 @@ func (r *replicaControl) configure(c *events.ServerConfig, voters []string) {
 		return
 	}
 	r.failure.Store(nil)
-	r.running = &events.ReplicaConfig{Dir: r.cfg.Dir, Epoch: epochOf(voters), Voters: len(voters), Bounds: r.cfg.Bounds}
-	if c.Replica = r.running; r.isAlone() {
+	r.running = &events.ReplicaConfig{Dir: r.cfg.Dir, Epoch: voterSetHash(voters), Voters: len(voters), Bounds: r.cfg.Bounds}
+	if c.Replica = r.running; r.isOnlyVoter() {
 		c.ClusterPort, c.Routes = 0, nil // JetStream in a cluster needs two servers
 	}
 }
 
-// isAlone reports whether the current server runs JetStream as the only voter, and so has no cluster port.
-func (r *replicaControl) isAlone() bool { return r != nil && r.running != nil && r.running.Voters == 1 }
+// isOnlyVoter reports whether the current server runs JetStream as the only voter, and so has no cluster port.
+func (r *jetStreamControl) isOnlyVoter() bool {
+	return r != nil && r.running != nil && r.running.Voters == 1
+}
 
-func (r *replicaControl) mayRetry() bool { return !r.cfg.DiskFull() && !time.Now().Before(r.retryAt) }
+func (r *jetStreamControl) mayRetry() bool { return !r.cfg.DiskFull() && !time.Now().Before(r.retryAt) }
 
 // recordFailure records that JetStream does not run, and schedules the next attempt.
-func (r *replicaControl) recordFailure(err error) {
+func (r *jetStreamControl) recordFailure(err error) {
 	if r.failure.Swap(&err) != nil {
 		return
 	}
@@ -89,7 +91,7 @@ func (r *replicaControl) recordFailure(err error) {
 }
 
 // serverEnded records that the server has ended with err. After an error with JetStream on, the next server runs without it.
-func (r *replicaControl) serverEnded(err error) {
+func (r *jetStreamControl) serverEnded(err error) {
 	if r != nil && r.running != nil && err != nil {
 		r.recordFailure(fmt.Errorf("JetStream does not start on this voter: %w", err))
 	}
@@ -97,11 +99,11 @@ func (r *replicaControl) serverEnded(err error) {
 
 // needsRestart reports whether the server must be replaced because the voters have changed or JetStream may be retried. On a
 // full disk it stops the server's JetStream, because Raft needs the remaining space.
-func (r *replicaControl) needsRestart(srv *events.Server, voters []string) bool {
+func (r *jetStreamControl) needsRestart(srv *events.Server, voters []string) bool {
 	switch {
 	case r.running == nil:
 		return r.mayRetry()
-	case r.running.Epoch != epochOf(voters):
+	case r.running.Epoch != voterSetHash(voters):
 		return true
 	case r.cfg.DiskFull() || errors.Is(srv.StreamErr(), events.ErrReplicaStopped):
 		srv.StopReplica()

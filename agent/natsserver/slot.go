@@ -31,7 +31,7 @@ type Config struct {
 	Mesh        mesh.Membership
 	Tags        *mesh.Tags
 	Bind        string
-	Port        int // for clients
+	Port        int // port for NATS clients
 	ClusterPort int
 	AliasFile   string         // keeps the addresses by which operators have reached this host
 	Started     func()         // called when this host's server has become ready
@@ -53,8 +53,8 @@ type Slot struct {
 	server   atomic.Pointer[events.Server]
 	relaying atomic.Bool // programs of this host reach a server through localPort
 
-	replica *replicaControl // nil: no JetStream
-	serving sync.Mutex      // held while a server may use the replica's directory
+	replica *jetStreamControl // nil: no JetStream
+	serving sync.Mutex        // held while a server may use the replica's directory
 
 	recheckDue chan struct{} // cap 1: connections must be checked again, because hosts were removed or rights have changed
 
@@ -70,7 +70,7 @@ type Slot struct {
 func New(cfg Config) *Slot {
 	return &Slot{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
-		log: cfg.Logger, cfg: cfg, replica: newReplicaControl(cfg.Replica),
+		log: cfg.Logger, cfg: cfg, replica: newJetStreamControl(cfg.Replica),
 		recheckDue: make(chan struct{}, 1), lastSeenAsVoter: map[string]time.Time{}, relayed: map[*memberConn]struct{}{},
 		operators: operatorState{admitted: make(chan struct{}, 1), scopes: map[string]events.Scope{}},
 	}
@@ -150,8 +150,8 @@ func (n *Slot) awaitChange(ctx context.Context, moved <-chan struct{}) {
 	}
 }
 
-// serve runs one server until this host leaves the quorum or gets another address, or ctx ends.
-// Routes from the old address would hang for minutes.
+// serve runs one NATS server until this host leaves the quorum or ctx ends. It also stops the server when the host's address
+// changes, because cluster routes from the old address would hang for minutes.
 func (n *Slot) serve(ctx context.Context) error {
 	moved := n.self.Moved()
 	n.serving.Lock()
@@ -177,7 +177,7 @@ func (n *Slot) serve(ctx context.Context) error {
 	n.server.Store(srv)
 	n.cfg.Started()
 	n.cfg.Tags.Set(mesh.TagNATS, strconv.Itoa(n.cfg.Port))
-	if !n.replica.isAlone() {
+	if !n.replica.isOnlyVoter() {
 		n.cfg.Tags.Set(mesh.TagCluster, strconv.Itoa(n.cfg.ClusterPort))
 	}
 	defer func() {
@@ -199,19 +199,19 @@ func (n *Slot) superviseServer(srv *events.Server, done chan error, moved <-chan
 		gossiped := n.pool.Changed()
 		select {
 		case err := <-done:
-			done <- err // put it back for serve
+			done <- err // put the error back, because Slot.serve reads it too
 			return
 		case <-gossiped:
 		case <-time.After(sleep.Tick(pollInterval)):
 		case <-n.recheckDue:
-			secondRecheck = time.After(pollInterval) // a handshake may have begun before the removal
+			secondRecheck = time.After(pollInterval) // check again later, for connections whose handshake was in progress
 			n.recheck(srv)
 		case <-secondRecheck:
 			n.recheck(srv)
 		case <-moved:
 			return
 		}
-		if n.replica.isAlone() {
+		if n.replica.isOnlyVoter() {
 			continue
 		}
 		if err := srv.SetRoutes(n.routes()); err != nil {

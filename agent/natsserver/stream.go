@@ -19,7 +19,7 @@ import (
 // streamGrace is how long the event stream must be failing before the host reports it. A change of the voters takes less.
 const streamGrace = 20 * time.Second
 
-// StreamUpstream returns all, restricted to the embedded NATS servers that have the event stream.
+// StreamUpstream returns a copy of the given upstream that uses only the embedded NATS servers that have the event stream.
 func (n *Slot) StreamUpstream(all events.Upstream) events.Upstream {
 	narrow := all
 	narrow.Local = func() events.InProcess {

@@ -46,7 +46,7 @@ func TestStreamNote(t *testing.T) {
 // A server that fails with JetStream is followed by one without, and JetStream is tried ever more rarely.
 func TestFailedJetStreamLeavesCoreNATS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, voters := newReplicaControl(&ReplicaConfig{DiskFull: func() bool { return false }}), []string{"a"}
+		r, voters := newJetStreamControl(&ReplicaConfig{DiskFull: func() bool { return false }}), []string{"a"}
 		next := func() events.ServerConfig {
 			c := events.ServerConfig{ClusterPort: 6222}
 			r.configure(&c, voters)
