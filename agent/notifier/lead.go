@@ -30,7 +30,7 @@ func (n *Notifier) Lead(ctx context.Context, node *consensus.Node) {
 	for ctx.Err() == nil {
 		state, now := node.State(), time.Now()
 		list := topology.NotifiesOf(state)
-		if trackers = perDeclaration(trackers, list); len(list) == 0 {
+		if trackers = keepEntryPerNotify(trackers, list); len(list) == 0 {
 			select {
 			case <-ctx.Done():
 			case <-node.Changed(state.Revision()):
@@ -84,7 +84,7 @@ func alarmsFor(decl topology.Notify, v health.Verdict, state *topology.State) he
 
 // alarmsOfSet returns the alarms about the apps of a set, and their causes.
 func alarmsOfSet(alarms []health.Alarm, set string, state *topology.State) []health.Alarm {
-	wanted := map[string]bool{} // by key
+	wanted := map[string]bool{} // keys of the alarms to keep
 	for _, a := range alarms {
 		if app, _ := state.App(a.App); app.Set == set {
 			wanted[a.Key], wanted[a.Under] = true, true
@@ -97,7 +97,7 @@ func alarmsOfSet(alarms []health.Alarm, set string, state *topology.State) []hea
 // leader does not send heartbeats during a trouble.
 func (n *Notifier) sendHeartbeat(ctx context.Context, node *consensus.Node, decl topology.Notify, t *alerts.Tracker, next []topology.Alert) {
 	failure, now := decl.Failure, time.Now()
-	if t.Beats(now, decl.Spec.Heartbeat.Std(), next) && node.Settle(ctx) == nil { // a leader without a majority is not alive
+	if t.Beats(now, decl.Spec.Heartbeat.Std(), next) && node.Settle(ctx) == nil { // send no heartbeat unless a majority still confirms this leader
 		state := node.State()
 		err := n.post(ctx, state, decl.Spec, func(spec intent.Notify) webhook.Message { return alerts.Heartbeat(state.MeshName(), spec, now) })
 		if t.Posted(now, 0, err == nil); err == nil {

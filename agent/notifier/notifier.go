@@ -72,7 +72,7 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 
 // deliver posts the alerts that are due, and paces the next post.
 func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec intent.Notify, t *alerts.Tracker, due []topology.Alert) error {
-	if x, _ := topology.NotifyOf(state, spec.Name); x.Repeats(state) { // a duplicate declaration only keeps its alerts, to take over
+	if x, _ := topology.NotifyOf(state, spec.Name); x.Repeats(state) { // a duplicate declaration posts nothing, but tracks its alerts in case it must take over
 		t.Posted(time.Now(), time.Duration(spec.After), true)
 		return nil
 	}
@@ -162,8 +162,8 @@ func checkInterval(list []topology.Notify) time.Duration {
 	return alerts.Every(after)
 }
 
-// perDeclaration returns a map with one value for each declaration in list: the one from known, or else a new one.
-func perDeclaration[T any](known map[string]*T, list []topology.Notify) map[string]*T {
+// keepEntryPerNotify returns a map with one value for each declaration in list: the one from known, or else a new one.
+func keepEntryPerNotify[T any](known map[string]*T, list []topology.Notify) map[string]*T {
 	out := map[string]*T{}
 	for _, x := range list {
 		if out[x.Spec.Name] = known[x.Spec.Name]; out[x.Spec.Name] == nil {

@@ -22,8 +22,8 @@ const electionTime = 5 * time.Second
 // disk, because nothing can be committed without a leader.
 type leaderLossWatcher struct {
 	*Notifier
-	ownAlerts map[string][]topology.Alert // by declaration
-	watches   map[string]*alerts.Watch    // by declaration
+	ownAlerts map[string][]topology.Alert // the alerts that this host has raised, by name of the notify declaration
+	watches   map[string]*alerts.Watch    // keyed by name of the notify declaration
 	state     *topology.State             // the last state that this host's Raft server had
 }
 
@@ -88,11 +88,11 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 		}
 	}
 
-	w.watches = perDeclaration(w.watches, list)
-	w.advertiseSent()
+	w.watches = keepEntryPerNotify(w.watches, list)
+	w.gossipAlertSent()
 	for _, x := range list {
 		name, watch := x.Spec.Name, w.watches[x.Spec.Name]
-		w.saveAlerts(name, watch.Step(time.Now(), time.Duration(x.Spec.After), w.sighting(known), w.ownAlerts[name]))
+		w.saveAlerts(name, watch.Step(time.Now(), time.Duration(x.Spec.After), w.observeLeader(known), w.ownAlerts[name]))
 		if due := watch.Due(time.Now(), w.ownAlerts[name]); len(due) > 0 && w.deliver(ctx, w.state, x.Spec, &watch.Tracker, due) == nil {
 			w.saveAlerts(name, alerts.Delivered(w.ownAlerts[name], due))
 		}
@@ -100,9 +100,9 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 	return checkInterval(list)
 }
 
-// sighting returns what this host knows about the leader. A leader counts as present if gossip considers it alive or it
+// observeLeader returns what this host knows about the leader. A leader counts as present if gossip considers it alive or it
 // receives this host's reports, because then only the connection between two Raft servers is broken.
-func (w *leaderLossWatcher) sighting(known *topology.State) alerts.Sighting {
+func (w *leaderLossWatcher) observeLeader(known *topology.State) alerts.Sighting {
 	m := w.cfg.Mesh
 	other := func(h gossip.Member) bool { return h.Name != m.Self.Name }
 	s := alerts.Sighting{Planned: known.Maintenance().Active(), Covered: !w.hasSentAlert() && slices.ContainsFunc(m.Pool.Tagged(mesh.TagNotified), other)}
@@ -128,8 +128,8 @@ func (w *leaderLossWatcher) hasSentAlert() bool {
 	return false
 }
 
-// advertiseSent sets a gossip tag while this host has sent the alert, so that the other survivors do not send it too.
-func (w *leaderLossWatcher) advertiseSent() {
+// gossipAlertSent sets a gossip tag while this host has sent the alert, so that the other survivors do not send it too.
+func (w *leaderLossWatcher) gossipAlertSent() {
 	if w.hasSentAlert() {
 		w.cfg.Tags.Set(mesh.TagNotified, "1")
 	} else {
@@ -146,7 +146,7 @@ func (w *leaderLossWatcher) saveAlerts(name string, list []topology.Alert) {
 	if w.ownAlerts[name] = list; len(list) == 0 {
 		delete(w.ownAlerts, name)
 	}
-	w.advertiseSent()
+	w.gossipAlertSent()
 	if err := w.cfg.Save(w.ownAlerts); err != nil {
 		w.cfg.Logger.Warn("save alerts", "error", err)
 	}
