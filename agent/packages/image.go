@@ -50,7 +50,7 @@ func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error
 			if d := artifact.Digest(l.Digest); !s.UnpackedLayer(d) {
 				err = j.fetch(ctx, d, func(done, _ int64, from string) {
 					fetching.Store(true)
-					j.setProgress("fetching " + imageProgress(j.ref.Digest, layers, i, done) + fromText(from))
+					j.setProgress("fetching " + imageProgress(j.ref.Digest, layers, i, done) + fromSourceSuffix(from))
 				})
 			}
 			if fetched <- err; err != nil {

@@ -22,13 +22,13 @@ type fetchJob struct {
 
 	noSpace bool // the last try failed for lack of space; guarded by Keeper.mu
 
-	failingSince time.Time // since when no source has an intact package; zero otherwise
+	failingSince time.Time // when the package was first found missing or corrupt at all sources; zero if it is not
 }
 
 const (
 	retryMin      = 500 * time.Millisecond
 	retryMax      = 30 * time.Second
-	progressEvery = time.Second // between two progress updates
+	progressEvery = time.Second // minimum time between two progress updates
 )
 
 func (j *fetchJob) run(ctx context.Context) {
@@ -58,9 +58,9 @@ func (j *fetchJob) finish() {
 	delete(j.k.running, j.ref)
 	if j.k.hasPackage(j.ref) {
 		delete(j.k.requests, j.ref)
-		j.k.shortage.need = 0 // a package has fitted
+		j.k.shortage.need = 0 // this package has fitted on the disk, so the shortage may be over
 	}
-	j.k.reviewShortage()
+	j.k.clearShortageIfOver()
 	j.k.notifyChanged()
 	j.k.wakeRun()
 }
@@ -78,7 +78,7 @@ func (j *fetchJob) attempt(ctx context.Context) error {
 		return nil
 	}
 	err := j.fetch(ctx, j.ref.Digest, func(done, size int64, from string) {
-		j.setProgress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), fromText(from)))
+		j.setProgress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), fromSourceSuffix(from)))
 	})
 	if err != nil || j.ref.Plain == onlyStored {
 		return err
@@ -103,7 +103,7 @@ func (j *fetchJob) fetch(ctx context.Context, d artifact.Digest, progress func(d
 	return j.k.cfg.Fetcher.Fetch(ctx, artifact.Request{Digest: d, Sources: j.k.cfg.Sources(j.from), URL: j.ref.URL, Progress: progress})
 }
 
-func fromText(source string) string {
+func fromSourceSuffix(source string) string {
 	if source == "" {
 		return ""
 	}
@@ -137,9 +137,9 @@ func (j *fetchJob) setState(st State) {
 }
 
 // recordFailure puts a failure into the job's state. An absent or corrupt package counts as failed only after
-// Config.Patience, because it may still be on its way to the sources. Faults of this host or the network never count against
-// a package. recordFailure reports whether the package is only a spare (Wanted.Spare); a spare that has failed or does not
-// fit is given up for a while.
+// Config.Patience, because it may still be on its way to the sources. Faults of this host or the network never mark the
+// package as failed. recordFailure reports whether the package is only a spare for a rollback (Wanted.Spare). If a spare has
+// failed or does not fit, it is not fetched again for a while.
 func (j *fetchJob) recordFailure(err error) (spare bool) {
 	now := time.Now()
 	bad := false
@@ -167,8 +167,9 @@ func (j *fetchJob) recordFailure(err error) (spare bool) {
 	return spare
 }
 
-// isRequired reports whether other packages may be removed to make space for this one: it is wanted, or a push waits for it.
-// The request of a copy is not enough, because that request outlasts a rollback. It is called with Keeper.mu held.
+// isRequired reports whether other packages may be removed to make space for this one. That is so if Keeper.Want lists it as
+// needed, or a push waits for it. A copy's request through Keeper.Get is not enough, because it lingers after a rollback. It
+// is called with Keeper.mu held.
 func (j *fetchJob) isRequired() bool {
 	_, asked := j.k.requests[j.ref]
 	return j.k.wanted[j.ref] || asked && j.ref.Plain == onlyStored

@@ -117,9 +117,9 @@ func setDefault[T comparable](v *T, otherwise T) {
 
 // Wanted is the complete list of the packages that a host should have.
 type Wanted struct {
-	Unpacked []Ref // for copies, now or soon
-	Stored   []Ref // for other hosts
-	Spare    []Ref // of earlier versions: stored only if space is free
+	Unpacked []Ref // packages to fetch and unpack, for copies that run here now or soon
+	Stored   []Ref // packages to fetch without unpacking, so that other hosts can get them here
+	Spare    []Ref // packages of earlier app versions, stored only if there is free space
 	// Pinned packages are not fetched, but are kept if this host has them, like those in the lists above. The packages of
 	// Config.Earlier are still removed when space is short.
 	Pinned map[artifact.Digest]bool
@@ -133,12 +133,12 @@ type Wanted struct {
 type Keeper struct {
 	cfg   Config
 	log   *slog.Logger
-	wake  chan struct{} // cap 1
+	wake  chan struct{} // capacity 1; signals Run to start or cancel fetch jobs
 	slots chan struct{} // a slot for each fetch that may run at once
 	jobs  sync.WaitGroup
 
 	freeing  chan struct{} // cap 1: held while space is freed
-	lowSpace chan int64    // cap 1: see FreeSpace
+	lowSpace chan int64    // capacity 1; passes the number of bytes to free from FreeSpace to Run
 	saving   sync.Mutex    // held while ages are saved; locked before mu
 
 	mu        sync.Mutex
@@ -156,7 +156,7 @@ type Keeper struct {
 	offered  map[artifact.Digest]time.Time // when a pinned package was pushed again
 	shortage spaceShortage
 
-	lowAt, relievedAt time.Time // see FreeSpace
+	lowAt, relievedAt time.Time // when FreeSpace was last called, and when it last triggered a removal
 }
 
 // fetchRequest is a request for a package from Get, Store or Fetch.
@@ -301,7 +301,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-tick.C:
 			k.maintain(ctx)
 		case lacks := <-k.lowSpace:
-			k.jobs.Go(func() { k.freeForApps(ctx, lacks) }) // it may have to wait for the leader
+			k.jobs.Go(func() { k.freeSpaceForAppData(ctx, lacks) }) // in the background, because it may have to wait for the leader
 		}
 	}
 }

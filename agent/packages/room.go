@@ -13,14 +13,14 @@ import (
 // Earlier is a package that only earlier versions of an app use, so only a user's rollback can need it.
 type Earlier struct {
 	Digest   artifact.Digest
-	Applied  uint64 // orders versions; an image and its own layers have the same value
+	Applied  uint64 // sort key of the app version; an image and its own layers have the same value
 	Previous bool   // a rollback to the previous version needs it
 }
 
 // spaceShortage records the last write that did not fit on the disk.
 type spaceShortage struct {
 	need  int64
-	until time.Time // zero: there is none
+	until time.Time // when the shortage expires; zero if there is no shortage
 }
 
 // jobKey is the context key under which MakeRoom finds the fetchJob that is writing.
@@ -36,7 +36,7 @@ func (k *Keeper) Offer(d artifact.Digest) {
 	}
 	k.mu.Unlock()
 	if aged {
-		k.saveAges()
+		k.saveUnusedDurations()
 	}
 }
 
@@ -75,7 +75,7 @@ func (k *Keeper) freeUntilFits(ctx context.Context, need int64) bool {
 	if err != nil {
 		k.log.Warn("find the packages of earlier versions; they stay", "error", err)
 	}
-	k.logRemoveError(k.removeTrees(earlier, grace))
+	k.logRemoveError(k.removeUnpackedFiles(earlier, grace))
 	earlier = slices.DeleteFunc(earlier, func(e Earlier) bool { return k.isNeededNow(e.Digest, grace, true) })
 
 	sizes := map[artifact.Digest]int64{}
@@ -88,7 +88,7 @@ func (k *Keeper) freeUntilFits(ctx context.Context, need int64) bool {
 		if n == 0 {
 			return lacks == 0
 		}
-		k.logRemoveError(k.removeEarlier(earlier[:n], grace))
+		k.logRemoveError(k.removeOldVersionPackages(earlier[:n], grace))
 		earlier = earlier[n:]
 	}
 }
@@ -126,12 +126,12 @@ func (k *Keeper) Prune(ctx context.Context, all bool) (int64, error) {
 
 	before := k.cfg.Store.Size()
 	k.removeUnused(0, 0)
-	err = k.removeTrees(earlier, 0)
-	err = errors.Join(err, k.removeEarlier(slices.DeleteFunc(earlier, func(e Earlier) bool { return e.Previous && !all }), 0))
+	err = k.removeUnpackedFiles(earlier, 0)
+	err = errors.Join(err, k.removeOldVersionPackages(slices.DeleteFunc(earlier, func(e Earlier) bool { return e.Previous && !all }), 0))
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.reviewShortage()
+	k.clearShortageIfOver()
 	return max(0, before-k.cfg.Store.Size()), err
 }
 
@@ -151,8 +151,8 @@ func (k *Keeper) unlockRemoval() {
 	k.wakeRun()
 }
 
-// removeTrees removes the unpacked files of earlier versions, and of apps without a copy here.
-func (k *Keeper) removeTrees(earlier []Earlier, grace time.Duration) error {
+// removeUnpackedFiles removes the unpacked files of earlier versions, and of apps without a copy here.
+func (k *Keeper) removeUnpackedFiles(earlier []Earlier, grace time.Duration) error {
 	var errs []error
 	for _, i := range k.cfg.Store.List() {
 		k.mu.Lock()
@@ -169,8 +169,8 @@ func (k *Keeper) removeTrees(earlier []Earlier, grace time.Duration) error {
 	return errors.Join(errs...)
 }
 
-// removeEarlier removes packages of earlier versions, and keeps them from being fetched as spares.
-func (k *Keeper) removeEarlier(list []Earlier, grace time.Duration) error {
+// removeOldVersionPackages removes packages of earlier versions, and keeps them from being fetched as spares.
+func (k *Keeper) removeOldVersionPackages(list []Earlier, grace time.Duration) error {
 	var errs []error
 	for _, e := range list {
 		if k.isNeededNow(e.Digest, grace, true) {
@@ -209,9 +209,9 @@ func (k *Keeper) logRemoveError(err error) {
 	}
 }
 
-// reviewShortage ends the reported shortage of space once no job waits for space, and the refused write would now fit or was
+// clearShortageIfOver ends the reported shortage of space once no job waits for space, and the refused write would now fit or was
 // not repeated for a while. It is called with mu held.
-func (k *Keeper) reviewShortage() {
+func (k *Keeper) clearShortageIfOver() {
 	if k.shortage.until.IsZero() {
 		return
 	}
@@ -243,10 +243,10 @@ func (k *Keeper) FreeSpace(lacks int64) {
 	}
 }
 
-// freeForApps frees up to the missing bytes for the data of apps: first unused packages, then those of earlier versions.
+// freeSpaceForAppData frees up to the missing bytes for the data of apps: first unused packages, then those of earlier versions.
 // Unlike MakeRoom, it also removes packages if that frees only a part. The packages for a rollback to the previous version
 // stay.
-func (k *Keeper) freeForApps(ctx context.Context, missing int64) {
+func (k *Keeper) freeSpaceForAppData(ctx context.Context, missing int64) {
 	if k.lockRemoval(ctx) != nil {
 		return
 	}
@@ -264,11 +264,11 @@ func (k *Keeper) freeForApps(ctx context.Context, missing int64) {
 	}
 	earlier = slices.DeleteFunc(earlier, func(e Earlier) bool { return e.Previous })
 	for len(earlier) > 0 && store.Size() > goal {
-		n := 1 // the packages of the oldest version
+		n := 1 // count the packages of the oldest version, which are removed together
 		for n < len(earlier) && earlier[n].Applied == earlier[0].Applied {
 			n++
 		}
-		k.logRemoveError(k.removeEarlier(earlier[:n], grace))
+		k.logRemoveError(k.removeOldVersionPackages(earlier[:n], grace))
 		earlier = earlier[n:]
 	}
 }

@@ -121,7 +121,7 @@ func TestLowDiskEvictsUnusedPackagesOldestFirst(t *testing.T) {
 
 	r.k.FreeSpace(1)
 	waittest.Until(t, "the oldest has gone", func() bool { return kept() == 3 })
-	if r.k.freeForApps(t.Context(), 1<<30); kept() != 2 {
+	if r.k.freeSpaceForAppData(t.Context(), 1<<30); kept() != 2 {
 		t.Errorf("%d packages are kept, want the current and the previous one", kept())
 	}
 }

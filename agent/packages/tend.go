@@ -18,15 +18,15 @@ func (k *Keeper) maintain(ctx context.Context) {
 		k.log.Warn("flush unpacked packages", "error", err)
 	}
 	k.removeUnused(k.cfg.Bound, k.cfg.Grace)
-	k.saveAges()
+	k.saveUnusedDurations()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(k.offered, func(_ artifact.Digest, at time.Time) bool { return time.Since(at) >= pushGrace })
-	k.reviewShortage()
+	k.clearShortageIfOver()
 }
 
-// saveAges saves how long each package has been unused, so that restarts of the agent do not postpone its removal for ever.
-func (k *Keeper) saveAges() {
+// saveUnusedDurations saves how long each package has been unused, so that restarts of the agent do not postpone its removal for ever.
+func (k *Keeper) saveUnusedDurations() {
 	k.saving.Lock()
 	defer k.saving.Unlock()
 	k.logRemoveError(k.cfg.Store.SaveAges(k.ages()))
