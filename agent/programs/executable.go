@@ -17,8 +17,8 @@ type executable struct {
 	slots   chan struct{}
 	program *sandbox.Program
 
-	fake func(program, view []byte) ([]byte, error) // Config.Run
-	text []byte                                     // the program's bytes, for fake
+	fake func(program, view []byte) ([]byte, error) // replaces the sandbox in tests; see Config.Run
+	text []byte                                     // the program's bytes; set only in tests, to pass to fake
 }
 
 // load reads the program from its package. ganglion apply packs a single file as the first entry of a gzipped tar.
@@ -69,7 +69,7 @@ func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Outp
 	return out, nil
 }
 
-func (e *executable) unenforced() []string {
+func (e *executable) unenforcedSandboxLimits() []string {
 	if e.fake != nil {
 		return nil
 	}

@@ -52,12 +52,12 @@ const maxConcurrentRuns = 2
 // Runner runs live programs. Its methods are safe for concurrent use, and return API errors.
 type Runner struct {
 	cfg   Config
-	slots chan struct{} // one for each program that runs
+	slots chan struct{} // semaphore that limits how many programs run at once
 
 	replaying sync.Mutex // one replay at a time, because each loads its program into memory
 
 	mu      sync.Mutex
-	workers map[string]*programWorker // by set; only while this host leads
+	workers map[string]*programWorker // keyed by the name of the program's set of apps; empty unless this host leads
 }
 
 // New returns a Runner that does nothing before Lead.
@@ -114,7 +114,7 @@ type Progress struct {
 	Holds      []topology.Hold
 	Pending    string
 	Runs       int
-	Last       *live.Record // of the last good run; nil before the first
+	Last       *live.Record // input and output of the last successful run; nil before the first
 	Unenforced []string
 }
 
@@ -129,8 +129,8 @@ func (r *Runner) Progress(p topology.Program) Progress {
 	return startingProgress()
 }
 
-// Held reports for each program, by the name of its set, whether its output is held back for a reason that counts as a
-// trouble.
+// Held reports for each live program whether a problem keeps its output from being applied. The key is the name of the
+// program's set of apps.
 func (r *Runner) Held(state *topology.State) map[string]bool {
 	held := map[string]bool{}
 	for _, p := range state.Programs() {
@@ -143,8 +143,8 @@ func startingProgress() Progress {
 	return Progress{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: "it has not run yet"}}}
 }
 
-// Approve applies the held-back output of a program at once, on behalf of the user by. pending is the Progress.Pending that
-// the user has seen; the approval fails if that has changed since.
+// Approve applies the held-back output of a program at once. by names the approving user, and pending is the value of
+// Progress.Pending that the user has seen. The approval fails if that value has changed since.
 func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by string) error {
 	w := r.activeWorker(p)
 	if w == nil {
@@ -245,17 +245,17 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 	}
 	return live.View(live.Source{State: state, Obs: obs, Now: wall, Rights: rights, Vitals: func(host string) *intent.Vitals {
 		last := r.cfg.Reports.Of(host, now)
-		report, _ := last.LastKnown() // vitals have an age of their own
+		report, _ := last.LastKnown() // an old report will do, because the age of the vitals is checked below
 		v := mesh.FresherVitals(mesh.VitalsOf(r.cfg.Mesh.Pool, host), report.Vitals, last.Age)
 		if v.AgeMS < 0 || v.AgeMS > staleVitals.Milliseconds() {
 			return nil
 		}
-		return &intent.Vitals{CPU: roundShare(v.CPU), Memory: roundShare(v.Memory), Disk: roundShare(v.Disk), Pressure: roundShare(v.Pressure)}
+		return &intent.Vitals{CPU: roundToTwoDecimals(v.CPU), Memory: roundToTwoDecimals(v.Memory), Disk: roundToTwoDecimals(v.Disk), Pressure: roundToTwoDecimals(v.Pressure)}
 	}})
 }
 
-// roundShare rounds a share to two decimals, so that noise in the vitals does not trigger a run of a program.
-func roundShare(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
+// roundToTwoDecimals rounds a share to two decimals, so that noise in the vitals does not trigger a run of a program.
+func roundToTwoDecimals(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
 
 // HasData returns a function that reports whether an app may have files on some host. That is so if a host has reported such
 // files, or has a copy of the app and has not reported to this leader yet.
@@ -288,14 +288,16 @@ func (r *Runner) newCollector() *samples.Collector {
 	})
 }
 
-// permittedReads returns those of the reads that hosts measure and that the rights allow.
+// permittedReads filters the values that a program asks for (its reads). It keeps those that hosts must measure and that the
+// given rights allow.
 func permittedReads(reads []intent.Read, rights topology.Rights) []intent.Read {
 	return slices.DeleteFunc(slices.Clone(reads), func(r intent.Read) bool {
 		return !r.Measured() || rights.Scoped() && (r.Topic == intent.TopicSense || !rights.Covers(r.App))
 	})
 }
 
-// measureTimeout is how long Measure waits for values: a rate needs two readings, and a sense needs its first.
+// measureTimeout is how long Measure waits for values. A rate needs two readings, and a sense may not have had its first
+// reading yet.
 const measureTimeout = 3 * time.Second
 
 // Measure collects the values of some reads once, for a rehearsal (dry run) of a program.

@@ -38,10 +38,11 @@ const (
 // errFlips is the failure of a program that is not deterministic: two runs on the same view gave different output.
 var errFlips = errors.New("its output flips: two runs on the same view differ; take the time from now.Time, and use no random numbers")
 
-// approvalRequest is a user's request to a worker to apply its held-back output. The zero pending approves nothing.
+// approvalRequest is a user's request to apply a program's held-back output. A request with an empty pending field approves
+// nothing.
 type approvalRequest struct {
 	pending, by string
-	done        chan error // cap 1
+	done        chan error // capacity 1; receives the result of the approval
 }
 
 // programWorker runs one applied version of one live program, for at most one term as leader.
@@ -68,11 +69,12 @@ type programWorker struct {
 	intents            intent.Intents // the last run's intents, pinned and normalized
 	missingSince       time.Time      // since when the program lacks values
 	scrapeFailingSince time.Time      // since when a scrape has failed
-	// firstRead holds, for each measured read, since when a value was possible. It is zero once the read has had a value.
+	// firstRead holds when the wait for the first value of each measured input began. The time is zero once the input has
+	// had a value.
 	firstRead       map[intent.Read]time.Time
-	decidedRevision uint64 // the revision at which the mesh matched all of the output; 0: not known
+	decidedRevision uint64 // state revision at which the whole output was already applied; 0 if unknown
 
-	failure error // of the last run
+	failure error // error of the last run; nil if it succeeded
 	retryAt time.Time
 	backoff time.Duration
 }
@@ -151,14 +153,14 @@ func (w *programWorker) step(ctx context.Context, request approvalRequest) error
 	if labels, ok := live.ChangedLabels(state, obs, w.last.Output.Reads); ok {
 		_ = w.commit(ctx, topology.Command{RecordLabels: &labels}) // the next step tries again
 	}
-	if r, ok := w.awaitedRead(obs, op.Rights); ok {
+	if r, ok := w.inputAwaitingFirstValue(obs, op.Rights); ok {
 		w.governor.Forget()
 		w.publish(ctx, live.Verdict{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: live.MissingText(r, why[r])}}})
 		return staleApprovalError(w.set)
 	}
 
 	v, err := w.decideAndCommit(ctx, op, request)
-	v.Holds = w.withFailedScrape(append(v.Holds, w.missingHolds(why)...))
+	v.Holds = w.addHoldIfScrapeFails(append(v.Holds, w.holdsForMissingValues(why)...))
 	w.publish(ctx, v)
 	return err
 }
@@ -208,7 +210,7 @@ func (w *programWorker) evaluate(ctx context.Context, state *topology.State, p t
 			}
 		}
 
-		state = w.node.State() // the hosts may have taken a while
+		state = w.node.State() // read the state again, because collecting values from the hosts takes time
 		view := w.runner.View(state, w.runner.cfg.Observe(state), rights)
 		values.AddTo(&view)
 		if w.last != nil && w.failure == nil && live.Hash(live.Restrict(view, reads)) == w.viewHash {
@@ -276,9 +278,10 @@ func (w *programWorker) cachedImage(ctx context.Context, digest string) (im imag
 	return im, err
 }
 
-// awaitedRead returns a read for which the last run used its fallback, although the value only awaits its first readings.
-// The output is then held back; otherwise each new leader would apply the program's fallback for a moment.
-func (w *programWorker) awaitedRead(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
+// inputAwaitingFirstValue returns an input of the program whose first measurements are still pending, so that the last run used a
+// fallback value. The caller then holds the output back; otherwise each new leader would briefly apply output based on the
+// fallback.
+func (w *programWorker) inputAwaitingFirstValue(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
 	state, before := w.node.State(), w.firstRead
 	ready := sync.OnceValue(func() map[string]bool {
 		apps := map[string]bool{}
@@ -308,8 +311,8 @@ func (w *programWorker) awaitedRead(obs topology.Observations, rights topology.R
 	return read, found
 }
 
-// missingHolds returns a hold, which is a reason to hold the output back, for each value that the last run lacked.
-func (w *programWorker) missingHolds(why map[intent.Read]string) (holds []topology.Hold) {
+// holdsForMissingValues returns a hold, which is a reason to hold the output back, for each value that the last run lacked.
+func (w *programWorker) holdsForMissingValues(why map[intent.Read]string) (holds []topology.Hold) {
 	missing := w.last.Output.Missing
 	if len(missing) == 0 {
 		w.missingSince = time.Time{}
@@ -325,9 +328,9 @@ func (w *programWorker) missingHolds(why map[intent.Read]string) (holds []topolo
 	return holds
 }
 
-// withFailedScrape adds a hold for a scrape of metrics that keeps failing. A program that checks its values with Known would
-// otherwise hide that failure.
-func (w *programWorker) withFailedScrape(holds []topology.Hold) []topology.Hold {
+// addHoldIfScrapeFails adds a hold (a reason to hold the output back) if a scrape of metrics keeps failing. Otherwise the
+// failure would go unnoticed in a program that handles missing values itself, through their Known method.
+func (w *programWorker) addHoldIfScrapeFails(holds []topology.Hold) []topology.Hold {
 	hold, fails := w.collector.FailedScrape()
 	if !fails {
 		w.scrapeFailingSince = time.Time{}
@@ -407,7 +410,7 @@ func (w *programWorker) checkAndCommit(ctx context.Context, state *topology.Stat
 
 	put.At = time.Now().Unix()
 	cmd := topology.Command{PutIntents: &put, By: "live/" + w.set}
-	if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil { // a refusal would otherwise enter the log at each tick
+	if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil { // dry run first, or a refused command would enter the Raft log at every poll
 		return &refusedError{res.Err}
 	}
 	put.Live.Decision.Record = w.last.Encode()
@@ -431,7 +434,7 @@ func (w *programWorker) commit(ctx context.Context, cmd topology.Command) error 
 func (w *programWorker) publish(ctx context.Context, v live.Verdict) {
 	next := Progress{Holds: v.Holds, Pending: v.Pending, Runs: w.runs, Last: w.last}
 	if w.exe != nil {
-		next.Unenforced = w.exe.unenforced()
+		next.Unenforced = w.exe.unenforcedSandboxLimits()
 	}
 	before := w.progress.Swap(&next)
 	for _, h := range next.Holds {
