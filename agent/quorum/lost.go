@@ -17,8 +17,8 @@ import (
 // gossipFailureTime is how long gossip may take to notice that a host has died.
 const gossipFailureTime = 15 * time.Second
 
-// awaitFailure waits until gossip sees none of the named hosts alive. It refuses the recovery at once if one of them answers.
-func (r *Recoverer) awaitFailure(ctx context.Context, names []string) error {
+// awaitHostsDownInGossip waits until gossip sees none of the named hosts alive. It refuses the recovery at once if one of them answers.
+func (r *Recoverer) awaitHostsDownInGossip(ctx context.Context, names []string) error {
 	m := r.cfg.Mesh
 	living := func() []gossip.Member {
 		return slices.DeleteFunc(slices.Clone(m.Pool.Members()), func(h gossip.Member) bool {
@@ -30,7 +30,7 @@ func (r *Recoverer) awaitFailure(ctx context.Context, names []string) error {
 	errs := make([]error, len(alive))
 	forEachInParallel(len(alive), func(i int) {
 		h := alive[i]
-		errs[i] = r.checkSilent(ctx, topology.Host{Name: h.Name, ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh])
+		errs[i] = r.checkHostUnreachable(ctx, topology.Host{Name: h.Name, ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh])
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 		}
 		if h.ID == "" {
 			// a more complete log may have the host
-			errs[i] = incompleteError{refusalf("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())}
+			errs[i] = incompleteSurveyError{refusalf("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())}
 			return
 		}
 
@@ -77,13 +77,13 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 		if j := slices.IndexFunc(st.Peers, func(p consensus.Peer) bool { return consensus.HostOf(p.ID) == h.ID }); addr == "" && j >= 0 {
 			addr = st.Peers[j].Addr
 		}
-		lost[i], errs[i] = h, r.checkSilent(ctx, h, addr)
+		lost[i], errs[i] = h, r.checkHostUnreachable(ctx, h, addr)
 	})
 	return lost, cmp.Or(errs...)
 }
 
-// checkSilent refuses the recovery if h answers at addr.
-func (r *Recoverer) checkSilent(ctx context.Context, h topology.Host, addr string) error {
+// checkHostUnreachable refuses the recovery if h answers at addr.
+func (r *Recoverer) checkHostUnreachable(ctx context.Context, h topology.Host, addr string) error {
 	if h.ID != "" && addr != "" && r.cfg.Mesh.Links.IDAt(ctx, addr) == h.ID {
 		return refusalf("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
 	}

@@ -32,7 +32,7 @@ type Config struct {
 // Recoverer carries out quorum recoveries on this host, and answers the surveys of other hosts. It is safe for concurrent use.
 type Recoverer struct {
 	cfg  Config
-	turn chan struct{} // cap 1: a request is being served
+	turn chan struct{} // capacity 1; a lock that lets one recovery request run at a time
 }
 
 // New returns a Recoverer. It starts no goroutine.
@@ -49,8 +49,9 @@ func refusalf(format string, args ...any) error {
 	return api.Errorf(api.CodeRejected, "recover: %s; nothing was changed", fmt.Sprintf(format, args...))
 }
 
-// Recover plans a recovery. Unless the request asks only for the plan, it then carries it out and waits until this host
-// leads. It changes nothing before a single write, so it can be repeated after any failure.
+// Recover plans a quorum recovery. Unless the request asks only for the plan, it then carries it out and waits until this
+// host leads. The Raft log is replaced in a single write, and nothing changes before that, so Recover can be repeated after
+// any failure.
 func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by string) (api.QuorumPlan, error) {
 	select {
 	case r.turn <- struct{}{}:
@@ -65,8 +66,9 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 		return api.QuorumPlan{}, refusalf("host %s answers: it is this host", m.Self.Name)
 	}
 	for late := time.Now().Add(m.Pace.Stretch(findSurvivorsTimeout)); ; {
-		// Wait before the survey: meanwhile, a leader without voters steps down and copies change.
-		if err := r.awaitFailure(ctx, req.Lost); err != nil {
+		// Wait for the lost hosts to fail before taking the survey. During the wait a leader without a majority steps down
+		// and copies change, which would make an earlier survey stale.
+		if err := r.awaitHostsDownInGossip(ctx, req.Lost); err != nil {
 			return api.QuorumPlan{}, err
 		}
 		answers, err := r.surveyAll(ctx, req.Lost)
@@ -74,13 +76,13 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 			return api.QuorumPlan{}, err
 		}
 
-		plan, err := r.recoverWith(ctx, req, by, answers)
-		incomplete, ok := errors.AsType[incompleteError](err)
+		plan, err := r.recoverFromSurvey(ctx, req, by, answers)
+		incomplete, ok := errors.AsType[incompleteSurveyError](err)
 		if !ok {
 			return plan, err
 		}
 		if time.Now().After(late) {
-			return plan, cmp.Or(r.checkUnheard(ctx, req.Lost, answers), incomplete.error)
+			return plan, cmp.Or(r.checkLiveHostsAnswered(ctx, req.Lost, answers), incomplete.error)
 		}
 		if m.Pool.Seek(ctx); !sleep.For(ctx, m.Pace.Stretch(surveyPause)) {
 			return plan, ctx.Err()
@@ -88,29 +90,29 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	}
 }
 
-// incompleteError is a refusal that may not hold after a later survey, once more hosts answer.
-type incompleteError struct{ error }
+// incompleteSurveyError is a refusal that may not hold after a later survey, once more hosts answer.
+type incompleteSurveyError struct{ error }
 
-// recoverWith makes one attempt of Recover, with the answers of one survey.
-func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by string, answers []surveyAnswer) (api.QuorumPlan, error) {
+// recoverFromSurvey makes one attempt of Recover, with the answers of one survey.
+func (r *Recoverer) recoverFromSurvey(ctx context.Context, req api.QuorumRequest, by string, answers []surveyAnswer) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
-	best, node := bestLog(answers), m.Raft.Node()
+	best, node := hostWithNewestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, incompleteError{refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
+		return api.QuorumPlan{}, incompleteSurveyError{refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
 	}
 
 	st := node.Status()
-	if best.Term == 0 || st.Term == 0 { // it lists no voters yet, which would look like a lost quorum
-		return api.QuorumPlan{}, incompleteError{refusalf("the Raft server of host %s is still starting; try again", m.Self.Name)}
+	if best.Term == 0 || st.Term == 0 { // a starting Raft server lists no voters yet, which would look like a lost quorum
+		return api.QuorumPlan{}, incompleteSurveyError{refusalf("the Raft server of host %s is still starting; try again", m.Self.Name)}
 	}
 	logged, err := node.Logged()
 	if err != nil {
 		return api.QuorumPlan{}, fmt.Errorf("recover on host %s: %w", m.Self.Name, err)
 	}
-	if recoveredWithout(logged, req.Lost) && hasQuorum(st, answers) {
+	if allRemovedByRecovery(logged, req.Lost) && hasQuorum(st, answers) {
 		return api.QuorumPlan{Mesh: logged.MeshName(), Host: m.Self.Name, Earlier: true}, nil
 	}
 
@@ -119,20 +121,20 @@ func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by s
 		return api.QuorumPlan{}, err
 	}
 	if hasQuorum(st, answers) {
-		return r.removeOnly(ctx, node, c, req.Plan)
+		return r.removeLostHosts(ctx, node, c, req.Plan)
 	}
 	return r.replaceLog(ctx, logged, c, answers, req.Plan)
 }
 
-// removeOnly recovers a mesh whose only voter has survived, as when the second of two hosts is lost. The log is
+// removeLostHosts recovers a mesh whose only voter has survived, as when the second of two hosts is lost. The log is
 // complete, so ordinary entries remove the lost hosts.
-func (r *Recoverer) removeOnly(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
+func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
 	if len(c.Lost) == 0 || node.Status().OtherVoters() {
 		return api.QuorumPlan{}, refusalf("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
 	}
 	before, err := r.cfg.Mesh.Raft.Settled(ctx)
 	if err != nil {
-		return api.QuorumPlan{}, incompleteError{refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
+		return api.QuorumPlan{}, incompleteSurveyError{refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
 	}
 
 	after := before
@@ -158,13 +160,13 @@ func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c to
 
 	next, adopted, err := logged.Recovered(c)
 	if why, ok := errors.AsType[*topology.Rejected](err); ok && why.Kind == topology.RejectConflict {
-		return api.QuorumPlan{}, incompleteError{refusalf("%v", err)}
+		return api.QuorumPlan{}, incompleteSurveyError{refusalf("%v", err)}
 	} else if err != nil {
 		return api.QuorumPlan{}, refusalf("%v", err)
 	}
 
-	// Fetch the keys of secrets now, because only servers of the old configuration share them. The lost hosts fail, as
-	// expected.
+	// Fetch the encryption keys of secrets now, because only servers of the old Raft configuration share them. The error is
+	// ignored, because the requests to the lost hosts always fail.
 	_ = r.cfg.Vault.Fetch(ctx, topology.SecretsOf(next).Keys())
 	plan := r.describePlan(logged, next, c)
 	plan.Adopted = append(plan.Adopted, adopted...)
@@ -179,8 +181,9 @@ func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c to
 	return plan, r.awaitLeadership(ctx)
 }
 
-// recoveredWithout reports whether a recovery has removed all of the named hosts. It is false for no name.
-func recoveredWithout(s *topology.State, names []string) bool {
+// allRemovedByRecovery reports whether an earlier recovery has removed all of the named hosts. It returns false if names is
+// empty.
+func allRemovedByRecovery(s *topology.State, names []string) bool {
 	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool {
 		_, enrolled := s.Host(name)
 		r, _ := s.RevokedName(name)

@@ -34,7 +34,7 @@ func TestBestLog(t *testing.T) {
 		"it is the first":      {logOf("best", 2, 10, false), logOf("c", 2, 10, false)},
 		"the other has no log": {logOf("a", 0, 0, false), logOf("best", 1, 1, false)},
 	} {
-		if got := bestLog(answers).Name; got != "best" {
+		if got := hostWithNewestLog(answers).Name; got != "best" {
 			t.Errorf("%s: chose %s", why, got)
 		}
 	}
@@ -89,7 +89,7 @@ func TestPlanOfARecovery(t *testing.T) {
 	if !reflect.DeepEqual(plan.Stranded, stranded) || !reflect.DeepEqual(plan.Replaced, []topology.CopyKey{{App: "web"}}) {
 		t.Errorf("%+v", plan)
 	}
-	if recoveredWithout(w.State, []string{"lost"}) || !recoveredWithout(after, []string{"lost"}) || recoveredWithout(after, []string{"lost", "kept"}) || recoveredWithout(after, nil) {
+	if allRemovedByRecovery(w.State, []string{"lost"}) || !allRemovedByRecovery(after, []string{"lost"}) || allRemovedByRecovery(after, []string{"lost", "kept"}) || allRemovedByRecovery(after, nil) {
 		t.Error("only a second request for the same hosts counts as done")
 	}
 }
@@ -98,7 +98,7 @@ func TestOwnHostCannotBeLost(t *testing.T) {
 	r := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "h1"}}})
 	for range 2 { // a refusal ends its turn
 		_, err := r.Recover(t.Context(), api.QuorumRequest{Lost: []string{"h2", "h1"}}, "root")
-		if api.CodeOf(err) != api.CodeRejected || !strings.Contains(err.Error(), "it is this host; nothing was changed") || errors.As(err, new(incompleteError)) {
+		if api.CodeOf(err) != api.CodeRejected || !strings.Contains(err.Error(), "it is this host; nothing was changed") || errors.As(err, new(incompleteSurveyError)) {
 			t.Error(err)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	surveyTimeout      = 5 * time.Second // for the answer of one host
-	maxParallelSurveys = 64              // hosts that are asked at once
+	surveyTimeout      = 5 * time.Second // how long one host has to answer the survey
+	maxParallelSurveys = 64              // maximum number of hosts that are asked at once
 
-	findSurvivorsTimeout = 2 * gossipFailureTime // for gossip to find the survivors, after a partition or a restart
-	surveyPause          = time.Second           // between two surveys in that time
+	findSurvivorsTimeout = 2 * gossipFailureTime // how long gossip may take to find the surviving hosts after a partition or a restart
+	surveyPause          = time.Second           // pause between two surveys while surviving hosts are still missing
 )
 
 // Survey returns this host's answer to a recovery's survey: its copies, and the position of its Raft log.
@@ -62,7 +62,7 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]surveyAnswe
 		defer cancel()
 		a := surveyAnswer{addr: others[i].Tags[mesh.TagMesh]}
 		errs[i] = m.Links.To(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
-		if mesh.IsWorker(others[i]) { // it has no log, and the connection has proved its id
+		if mesh.IsWorker(others[i]) { // a worker has no Raft log; use the host ID that the connection has verified
 			a.Survey, errs[i] = api.Survey{Survivor: a.Survivor}, nil
 			a.Worker, a.ID, a.Assignments.Term = true, others[i].Tags[mesh.TagHostID], 0
 		}
@@ -82,9 +82,9 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]surveyAnswe
 	return answers, ctx.Err()
 }
 
-// checkUnheard refuses the recovery if a host is running that is neither in lost nor among the answers. This error takes
-// precedence, because any other would advise giving up that host or its log.
-func (r *Recoverer) checkUnheard(ctx context.Context, lost []string, answers []surveyAnswer) error {
+// checkLiveHostsAnswered refuses the recovery if a running host has not answered the survey and is not named as lost. Its error takes
+// precedence over other refusals, which would wrongly advise giving up that host or its log.
+func (r *Recoverer) checkLiveHostsAnswered(ctx context.Context, lost []string, answers []surveyAnswer) error {
 	members := r.cfg.Mesh.Pool.Members()
 	errs := make([]error, len(members))
 	forEachInParallel(len(members), func(i int) {
@@ -92,7 +92,7 @@ func (r *Recoverer) checkUnheard(ctx context.Context, lost []string, answers []s
 		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a surveyAnswer) bool { return a.Name == h.Name }) {
 			return
 		}
-		if h.Status == gossip.StatusAlive || r.checkSilent(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
+		if h.Status == gossip.StatusAlive || r.checkHostUnreachable(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
 			errs[i] = refusalf("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again", h.Name, r.cfg.Mesh.Self.Name)
 		}
 	})
@@ -113,11 +113,11 @@ func forEachInParallel(n int, do func(int)) {
 	calls.Wait()
 }
 
-// bestLog returns the host whose log is the most complete, by the rule of Raft's elections. Of
+// hostWithNewestLog returns the host whose log is the most complete, by the rule of Raft's elections. Of
 // equal ones it returns the first.
-func bestLog(answers []surveyAnswer) surveyAnswer {
+func hostWithNewestLog(answers []surveyAnswer) surveyAnswer {
 	end := func(a surveyAnswer) uint64 {
-		if a.Leads { // its log grows while the hosts answer
+		if a.Leads { // a leader's log is the longest, even if it has grown since the leader answered
 			return math.MaxUint64
 		}
 		return a.LogEnd
