@@ -10,14 +10,14 @@ type Finding struct {
 	Host string
 	Port Port
 	Out  bool // true: the host cannot reach that port on others; false: others cannot reach the host's port
-	// From lists the hosts that cannot reach Host. With Out, it lists the hosts that Host cannot reach.
+	// From lists the hosts that cannot reach Host. If Out is true, it lists the hosts that Host cannot reach instead.
 	From []string
-	// Some says that some other hosts do reach Host's port.
+	// Some is true if the port is only partly blocked: some other hosts do reach it.
 	Some bool
 }
 
-// Diagnose explains the results of all hosts by as few closed ports as possible. A host without
-// a result counts only as a target.
+// Diagnose finds the fewest closed ports that explain the probe results of all hosts. A host without a result counts only as
+// a target of probes.
 func Diagnose(ring Ring, results map[string]Result) []Finding {
 	if !slices.ContainsFunc(slices.Collect(maps.Values(results)), func(r Result) bool { return len(r.Missed) > 0 }) {
 		return nil
@@ -112,8 +112,8 @@ func firstIf(first bool, a, b string) string {
 	return b
 }
 
-// attributeToHostsWithoutUDP attributes failed UDP pings from and to hosts that report receiving no UDP to those hosts. It
-// returns the remaining attempts.
+// attributeToHostsWithoutUDP blames a failed UDP ping on its sender or target if that host reports that it receives no UDP
+// at all. It returns the remaining attempts.
 func (b *portFindings) attributeToHostsWithoutUDP(all []probeAttempt, results map[string]Result) (rest []probeAttempt) {
 	for _, a := range all {
 		from, to := results[a.from].Deaf, results[a.to].Deaf

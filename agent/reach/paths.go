@@ -12,7 +12,7 @@ import (
 // it, so a healthy mesh sends no such probes.
 type Path struct {
 	Host string `json:"host"`
-	Link bool   `json:"link,omitempty"` // through the overlay link for copies with their own network; else to the host's address
+	Link bool   `json:"link,omitempty"` // true: via the tunnel for copies with their own network; false: to the host's address
 	// Port narrows the path to one port of a copy, because a firewall may block a single port.
 	Port netip.AddrPort `json:"port,omitzero"`
 }
@@ -62,7 +62,7 @@ const (
 	// MaxPaths bounds the number of paths that a host monitors. With more faults than that, the host itself is cut off.
 	MaxPaths = 64
 
-	probeEvery   = 2 * time.Second // from the start of one probe of a path to the next
+	probeEvery   = 2 * time.Second // interval between the starts of two probes of one path
 	silentMisses = 2
 
 	// A path that answers again stays out of use for firstHold. That time doubles with each outage that begins within
@@ -72,7 +72,8 @@ const (
 	relapseWithin   = time.Minute
 	flappingOutages = 3 // number of outages from which a path counts as flapping
 
-	// leaderRequestTTL is how long after the leader has asked about a path the host reports it even if it is open.
+	// leaderRequestTTL is how long a leader's request to probe a path stays valid. During that time the host reports the
+	// path even if it works.
 	leaderRequestTTL = 45 * time.Second
 )
 
@@ -85,9 +86,9 @@ type Paths struct {
 type pathRecord struct {
 	wanted   bool      // a probe is due although the last one was answered
 	probing  bool      // a probe is under way
-	begun    time.Time // of the last probe
-	asked    time.Time // when the leader last asked
-	answered time.Time // the last answer; zero: none yet
+	begun    time.Time // when the last probe started
+	asked    time.Time // when the leader last asked for a probe of this path
+	answered time.Time // when a probe was last answered; zero if none has been
 	misses   int       // consecutive unanswered probes
 
 	outages  int
@@ -122,13 +123,15 @@ func (b *Paths) Doubt(p Path) {
 		r.wanted = true
 	}
 
-	// The link runs over the path to the host. Without this probe, a cut would pass for a closed port of the link.
+	// The tunnel runs over the direct path to the host, so probe that too. Otherwise a network partition would look like a
+	// blocked tunnel port.
 	if p.Link {
 		b.Doubt(Path{Host: p.Host})
 	}
 }
 
-// Ask schedules a probe of a path at the leader's request. Unlike after Doubt, the path is then reported even if it is open.
+// Ask schedules a probe of a path at the leader's request. Unlike Paths.Doubt, it makes the host report the path even if it
+// works.
 func (b *Paths) Ask(p Path, now time.Time) {
 	r := b.recordFor(p)
 	if r == nil {
@@ -188,8 +191,8 @@ func (b *Paths) Note(p Path, answered bool, now time.Time) {
 	}
 }
 
-// Forget drops the paths that no longer need a record, and those for which gone returns true. gone's argument asked says
-// whether the leader has recently asked about the path.
+// Forget drops the paths that no longer need a record, and those for which the callback gone returns true. The callback's
+// second argument is true if the leader has recently asked about the path.
 func (b *Paths) Forget(now time.Time, gone func(p Path, asked bool) bool) {
 	maps.DeleteFunc(b.records, func(p Path, r *pathRecord) bool {
 		asked := now.Sub(r.asked) < leaderRequestTTL

@@ -22,7 +22,7 @@ const (
 	Gossip    Port = "gossip"
 	GossipUDP Port = "gossip-udp"
 	NATS      Port = "nats"         // client port of the hosts that run a NATS server
-	Cluster   Port = "nats-cluster" // port between those NATS servers
+	Cluster   Port = "nats-cluster" // port by which the NATS servers connect to each other
 )
 
 // allPorts lists all ports, the most important first.
@@ -143,8 +143,8 @@ func (r Ring) Triers(t Try) []string {
 }
 
 const (
-	probeInterval = 20 * time.Second // between two successful probes
-	firstRetry    = 2 * time.Second  // after the first failed probe; the delay then doubles
+	probeInterval = 20 * time.Second // time until the next probe of a port that has answered
+	firstRetry    = 2 * time.Second  // delay after the first failed probe; it doubles with each further failure
 	maxRetry      = 10 * time.Second
 	batchWindow   = 500 * time.Millisecond // probes that are due within this time are batched
 	// missLimit is how many consecutive tries must fail before a port counts as closed: a host may
@@ -156,7 +156,7 @@ const (
 // Book records the outcomes of one host's port probes, and schedules the next ones. The zero value is ready.
 type Book struct {
 	tries map[Try]probeRecord
-	round time.Time // see nextProbeRoundTime
+	round time.Time // when the ports that have answered are next probed, all at once
 }
 
 // nextProbeRoundTime returns when the ports that answer are probed again. They all share one wake-up.
@@ -236,9 +236,9 @@ func (b *Book) Doubt(now time.Time) {
 
 // Result holds the outcome of one host's port probes. A port in neither list has answered.
 type Result struct {
-	Missed  []Try `json:"missed,omitempty"`  // does not answer
-	Untried []Try `json:"untried,omitempty"` // not known yet
-	Deaf    bool  `json:"deaf,omitempty"`    // no gossip arrives by UDP
+	Missed  []Try `json:"missed,omitempty"`  // ports that do not answer
+	Untried []Try `json:"untried,omitempty"` // ports whose state is not known yet
+	Deaf    bool  `json:"deaf,omitempty"`    // this host receives no gossip by UDP
 }
 
 // Result returns the findings, in a fixed order.

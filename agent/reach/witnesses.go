@@ -11,7 +11,7 @@ type Verdict string
 
 // The verdicts. They are part of the leader's answer to a report.
 const (
-	Undecided   Verdict = "undecided" // the witnesses have yet to find out
+	Undecided   Verdict = "undecided" // the probes by other hosts have given no clear result yet
 	Reachable   Verdict = "reachable"
 	Unreachable Verdict = "unreachable"
 )
@@ -34,7 +34,7 @@ type Presence int
 
 // The values of Presence.
 const (
-	Gone     Presence = iota // no witness is asked to probe the host
+	Gone     Presence = iota // the host has long been silent, so no other host is asked to probe it
 	Unsteady                 // the host is silent or has just returned, so a probe may have failed because it was down
 	Present
 )
@@ -42,13 +42,13 @@ const (
 // Inquiry is the leader's assessment of the suspect paths in a mesh. It is immutable.
 type Inquiry struct {
 	Probes   map[string][]Path // the paths that each host should probe
-	verdicts map[Path]Verdict  // of the doubted paths
+	verdicts map[Path]Verdict  // verdict on each path that some host suspects
 }
 
 // Inquire gives a verdict on each path to a whole host that some witness suspects, and chooses further witnesses to probe
 // it. witnesses is sorted by name, and reports holds the paths that each has reported.
 func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func(host string) Presence) Inquiry {
-	states := map[Path]map[string]PathState{} // by witness
+	states := map[Path]map[string]PathState{} // state of each path, by the host that probed it
 	doubted := map[Path]bool{}
 	for witness, list := range reports {
 		for _, r := range list {
@@ -85,8 +85,8 @@ func (q Inquiry) addProbe(host string, p Path) {
 	}
 }
 
-// witnessesOf returns the witnesses for a path, which are the hosts that are asked whether they can reach the path's host.
-// They are the ones that follow that host in all, which is sorted by name and wraps around.
+// witnessesOf chooses the hosts that should probe path p. It takes those that follow the path's host in the given list,
+// which is sorted by name, and wraps around at the end.
 func witnessesOf(p Path, all []Witness) (names []string) {
 	first, _ := slices.BinarySearchFunc(all, p.Host, func(w Witness, name string) int { return strings.Compare(w.Name, name) })
 	for i := 0; i < len(all) && len(names) < mostWitnesses; i++ {
