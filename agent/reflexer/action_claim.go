@@ -42,8 +42,8 @@ type addressClaims struct {
 	log         *slog.Logger
 
 	source    hostconfig.Source
-	networks  map[string]string // see Config.Networks
-	changed   func()            // see Config.AddressesChanged
+	networks  map[string]string // networks in which reflexes may claim addresses, each with its interface
+	changed   func()            // called when the addresses that this host wants or holds have changed
 	startedAt reflexes.Boot     // when the agent started
 	wake      chan struct{}     // cap 1: a claim may have ended
 	addresses *addresses.Keeper
@@ -157,7 +157,7 @@ func (c *addressClaims) claim(_ context.Context, o Order) (output string, err er
 func (c *addressClaims) run(ctx context.Context) {
 	var looked time.Time
 	for {
-		if (c.addresses.Any() || c.rules.hasClaimRule()) && time.Since(looked) >= addressRecheck {
+		if (c.addresses.Any() || c.rules.hasAddressClaimRule()) && time.Since(looked) >= addressRecheck {
 			c.reconcile(ctx)
 			looked = time.Now()
 		}
@@ -196,7 +196,8 @@ func (c *addressClaims) reconcile(ctx context.Context) {
 	justStarted := c.self.Uptime()-c.startedAt < unseenTargetGrace
 	c.addresses.Retain(func(o addresses.Owner) bool {
 		wanted, there := active[ruleTarget{o.Rule, o.Target}]
-		// A rule's target may not have been seen yet. A freeze keeps an address in place.
+		// Keep an address while its incident is open. Also keep it during a freeze, and just after the agent's start, when
+		// the rule's target may not have been seen yet.
 		return rules[o.Rule] && (wanted || !there && justStarted || checkNotFrozen(c.freeze, appOf(o.Target), false) != nil)
 	})
 }

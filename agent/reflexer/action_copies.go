@@ -50,7 +50,7 @@ func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (
 		}
 		switch {
 		case err != nil && i > 0 && errors.Is(err, ErrNotDone):
-			return fmt.Sprintf("%s is left as it is: %s", id, err), nil // the earlier copies stay changed
+			return fmt.Sprintf("%s is left as it is: %s", id, err), nil // not an error, because the action has already changed the earlier copies
 		case err != nil:
 			return "", fmt.Errorf("%s %s: %w", o.Do.Op, id, err)
 		}
@@ -75,11 +75,11 @@ func (c *copyActions) actOnCopy(ctx context.Context, id workload.CopyID, o Order
 		}
 	}
 
-	c.history.beginAction(id.String(), o.ID, o.Do.Op, ruleChainWithoutMarks(o.Chain))
+	c.history.beginAction(id.String(), o.ID, o.Do.Op, chainOfBaseRuleNames(o.Chain))
 	defer func() { c.history.endAction(id.String(), o.ID, c.self.Uptime()) }()
 
 	precheck := func() error {
-		if !permitted.IsZero() && time.Since(permitted) > time.Second { // the leader's accounting allows this much delay
+		if !permitted.IsZero() && time.Since(permitted) > time.Second { // the leader allows for at most one second between its permit and the stop
 			return notDoneError{errPermitExpired}
 		}
 		return checkNotFrozen(c.freeze, id.App, o.Revives)

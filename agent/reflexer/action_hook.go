@@ -123,7 +123,7 @@ func hookFailure(err error) error {
 // environment returns the environment variables of a hook.
 func (r *hookRunner) environment(o Order) []string {
 	rule, app := api.SplitRule(o.Rule)
-	facts, _ := json.Marshal(factValuesByVariable(o.Facts)) // the values came from JSON
+	facts, _ := json.Marshal(factValuesByVariable(o.Facts)) // cannot fail, because the values were already JSON
 	env := []string{
 		"GANGLION_HOST=" + r.self.Name, "GANGLION_REFLEX=" + rule, "GANGLION_TARGET=" + o.Target.String(),
 		"GANGLION_ACT=" + strconv.FormatUint(uint64(o.ID), 10), "GANGLION_FACTS=" + string(facts),

@@ -97,10 +97,10 @@ func (x *actionRunner) authorityFor(f reflexes.Firing) reflexes.Authority {
 	frozen, hard := x.freeze.View().Holds(app)
 	a := reflexes.Authority{Frozen: frozen, Hard: hard}
 	if f.Class == reflexes.ClassTell || f.Rung.Revives() {
-		return a // keeps the path from an exit to its restart free of lookups
+		return a // skip the remaining lookups, so that an exited copy is restarted without delay
 	}
 
-	// An action on the rule's own target always finds it on this host. Another app may be absent.
+	// A rule's own target is always on this host. If the action is aimed at another app, that app may have no copy here.
 	if f.On != f.Target && appOf(f.On) != "" && len(localCopiesOf(x.copies, f.On)) == 0 {
 		a.Absent = true
 		return a
@@ -114,7 +114,7 @@ func (x *actionRunner) authorityFor(f reflexes.Firing) reflexes.Authority {
 		version := reflexes.Version{Rule: f.Rule, Stage: f.Stage}
 		a.Staged = x.staging.whyNotInForce(version)
 		if a.Repair = x.repairs.includesAction(f.Rung.Do, f.On); a.Repair && a.Staged == "" && !f.Dry && !f.Held && !frozen {
-			x.staging.noteLocalRepair(version) // the report travels while this host listens for other hosts
+			x.staging.noteLocalRepair(version) // report it early, so that the leader hears of it while this host waits for its turn
 		}
 		done := x.find(f.Rung.Do.Op, false).alreadyDone
 		a.GateShut, a.Needless = x.gate.blocksMeshWideActions(time.Now()), done != nil && done(f.On)
@@ -145,12 +145,12 @@ func (x *actionRunner) perform(ctx context.Context, o Order) (output string, err
 
 	if do := x.find(o.Do.Op, o.On.Scope == reflexes.ScopeUnit).do; do != nil {
 		output, err = do(ctx, o)
-	} else if o.Do.Op != "" { // a step without an operation only emits
+	} else if o.Do.Op != "" { // an empty Op is valid: such a step only emits events
 		err = fmt.Errorf("this release cannot %s", o.Do.Op)
 	}
 
 	if errors.As(err, new(*permitDeniedError)) {
-		x.history.takeEventID(o.ID) // no event follows
+		x.history.takeEventID(o.ID) // drop the reserved event ID, because a denied action emits no event
 	}
 	x.staging.noteActionResult(ctx, o, err)
 	return output, err

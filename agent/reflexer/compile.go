@@ -65,7 +65,7 @@ func (b *ruleCache) compile(v ruleVariant, app string) (c compiledRule, known bo
 	text, _ := json.Marshal(struct {
 		Reflex intent.Reflex
 		Stage  reflexes.Staging
-	}{v.reflex, v.stage}) // the values came from JSON
+	}{v.reflex, v.stage}) // cannot fail, because the values were decoded from JSON
 	if c, known = b.rules[v.name]; known && c.text == string(text) {
 		return c, true
 	}

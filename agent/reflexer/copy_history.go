@@ -14,8 +14,8 @@ import (
 const (
 	// actionWindow is how long after an action a change of the copy is attributed to it.
 	actionWindow = 5 * time.Second
-	// oomDelay delays an exit by SIGKILL if a rule asks about OOM kills: the kernel counts the
-	// kill at once, but signals it a moment later.
+	// oomDelay is how long an exit by SIGKILL is held back from the engine if a rule checks for OOM kills. The kernel counts
+	// such a kill at once, but sends its notification a moment later.
 	oomDelay = 60 * time.Millisecond
 	// oomExitWindow is how long an OOM-killed process may take to free its memory and exit.
 	oomExitWindow = 5 * time.Second
@@ -25,20 +25,20 @@ const (
 // can be attributed to that action.
 type copyHistory struct {
 	mu       sync.Mutex
-	copies   map[string]*copyRecord    // by id
+	copies   map[string]*copyRecord    // keyed by copy ID
 	eventIDs map[reflexes.ActID]string // the ids reserved for the events of running actions
 }
 
 type copyRecord struct {
 	exits       int64
-	generation  uint64 // last placed; 0: none was seen
+	generation  uint64 // the copy's latest placement generation; 0 if none has been seen
 	deploying   bool   // the generation was placed since the agent started, and has not been ready yet
 	wasReady    bool   // the generation has been ready since the agent started
 	act         reflexes.ActID
-	op          string        // of the action
-	chain       string        // the rules that led to the action, its own last
+	op          string        // operation of the last action on the copy, such as "restart"
+	chain       string        // the chain of rules that led to the action, ending with the rule that acted
 	eventID     string        // id of the action's event
-	until       reflexes.Boot // end of the action's window; 0 while it runs
+	until       reflexes.Boot // changes until this time are attributed to the action; 0 while the action runs
 	lastEventID string        // id of the last exit or unhealthy event
 }
 
@@ -52,9 +52,9 @@ func (h *copyHistory) recordOf(copy string) *copyRecord {
 	return c
 }
 
-// seedGenerations records the generations in the stored assignments, so that copies from before the agent's start do not
+// loadStoredGenerations records the generations in the stored assignments, so that copies from before the agent's start do not
 // count as deploys.
-func (h *copyHistory) seedGenerations(stored []topology.Assignment) {
+func (h *copyHistory) loadStoredGenerations(stored []topology.Assignment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, a := range stored {
@@ -76,7 +76,7 @@ func (h *copyHistory) noteGeneration(copy string, generation uint64) bool {
 }
 
 // markFirstReady records that a generation of a copy is ready, and reports whether that is the first time since the agent
-// started. The caller then ends the mute of the deploy, which an earlier agent may have set.
+// started. If so, the caller unmutes the copy's reflexes, which a deploy may have muted even before the agent restarted.
 func (h *copyHistory) markFirstReady(copy string, generation uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -187,7 +187,7 @@ func (h *copyHistory) recordEvent(e copies.Event, id string, now reflexes.Boot) 
 		c.lastEventID = id
 	case events.AppStopped:
 		switch cause := c.causeAt(now); {
-		case cause.Kind == reflexes.CauseAct && (c.until == 0 || c.op != "restart"): // the stop of a finished restart is already past
+		case cause.Kind == reflexes.CauseAct && (c.until == 0 || c.op != "restart"): // a restart that has finished cannot be the cause of a later stop
 			exit.Cause = cause
 		case c.deploying:
 			exit.Cause.Kind = reflexes.CauseDeploy

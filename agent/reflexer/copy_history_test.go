@@ -49,7 +49,7 @@ func TestExitsWithUnknownStatus(t *testing.T) {
 // it. The deploy ends when the copy is first ready in this run.
 func TestWhatIsADeploy(t *testing.T) {
 	p := copyHistory{copies: map[string]*copyRecord{}}
-	p.seedGenerations([]topology.Assignment{{Placement: topology.Placement{App: "web", N: 1, Generation: 5}}})
+	p.loadStoredGenerations([]topology.Assignment{{Placement: topology.Placement{App: "web", N: 1, Generation: 5}}})
 	for i, step := range []struct {
 		copy       string
 		generation uint64

@@ -18,7 +18,7 @@ const (
 // changed nothing.
 type permitDeniedError struct {
 	why     string
-	noToken bool // the leader refused a budget token; false: no leader could be asked
+	noToken bool // true if the leader refused a budget token; false if no leader could be asked
 }
 
 func (e *permitDeniedError) Error() string { return e.why }
@@ -30,7 +30,7 @@ func (e *permitDeniedError) Is(target error) bool { return target == ErrNotDone 
 // value holds nothing back.
 type permitDenialBackoff struct {
 	last  permitDeniedError
-	times int // in a row
+	times int // number of consecutive denials
 	until reflexes.Boot
 }
 

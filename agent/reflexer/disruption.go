@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// unreadyCopyGossipName returns the gossip name that announces the nth unready copy of an app on this host. Hosts keep the
-// disruption budget (S5) without a leader: they gossip which apps have copies down, and of which apps they want to stop a
-// copy (stopRequestGossipName). No rule can have either name.
+// unreadyCopyGossipName returns the name under which this host gossips its nth unready copy of an app. Hosts enforce the
+// disruption budget (S5) without a leader: each gossips its unready copies, and its requests to stop a copy
+// (stopRequestGossipName). Neither kind of name can collide with a rule's name.
 func unreadyCopyGossipName(app string, nth int) string { return "~" + app + "/" + strconv.Itoa(nth) }
 
 func stopRequestGossipName(app string) string { return "?" + app }
@@ -41,13 +41,14 @@ type disruptionBudget struct {
 
 	deciding sync.Mutex // held from counting the ready copies until one more is marked as taken
 	mu       sync.Mutex
-	wants    map[string]budgetRequest // by app
+	wants    map[string]budgetRequest // this host's pending requests to stop a copy, by app
 	taken    map[workload.CopyID]bool // an action is stopping these copies, though they may still be ready
 
 }
 
-// tryReserveCopy marks a copy as being stopped, until release, if check allows it. Calls are serialised, so that two
-// actions never count each other's copies as ready. The next copy of the app must listen for other hosts again.
+// tryReserveCopy marks a copy as being stopped if the callback check allows it. The mark stays until release is called.
+// Calls are serialised, so that two actions never count each other's copies as ready. Before this host stops another copy of
+// the app, it must wait for other hosts' requests again.
 func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (scarce, listening bool)) (scarce, listening bool) {
 	b.deciding.Lock()
 	defer b.deciding.Unlock()
@@ -100,18 +101,19 @@ func (b *disruptionBudget) recordStopRequest(app string, now time.Time) (send, l
 	return send, listening
 }
 
-// checkFiring reports whether a firing would exceed the disruption budget, and whether this host must still listen for other
-// hosts. An action on an unready copy needs neither.
+// checkFiring reports whether a rule's action would exceed the disruption budget (scarce), and whether this host must still
+// wait for competing requests from other hosts (listening). Both are false for an action on an unready copy.
 func (b *disruptionBudget) checkFiring(f reflexes.Firing) (scarce, listening bool) {
 	if !stopsProcesses(f.Rung.Do.Op, f.Rung.Revives()) || appOf(f.On) == "" {
-		return false, false // keeps the path from an exit to its restart free of lookups
+		return false, false // skip the lookups below, so that an exited copy is restarted without delay
 	}
 	ids := unreadyFirst(b.copies, localCopiesOf(b.copies, f.On))
 	if len(ids) == 0 {
 		return false, false
 	}
 	scarce, listening = b.checkCopy(ids[0], !f.Dry && !f.Held)
-	// A host whose turn begins now has not yet announced that it wants to stop the copy.
+	// A firing that was held back has not been announced in gossip. If its turn begins now, this host must still announce it
+	// and wait for other hosts' requests.
 	return scarce, listening || f.Held && localReadiness(b.copies)[ids[0]] && b.hasRemoteCopies(ids[0].App)
 }
 

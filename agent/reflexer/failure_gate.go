@@ -53,7 +53,7 @@ func (g *failureGate) blocksMeshWideActions(now time.Time) bool {
 // hostCounts counts the hosts in gossip by their state.
 type hostCounts struct {
 	alive   int
-	failed  []string // ids
+	failed  []string // IDs of the failed hosts that still belong to the mesh
 	removed int      // failed hosts that were removed from the mesh; gossip keeps them for a day
 }
 
@@ -72,8 +72,8 @@ func (g *failureGate) countHosts() (seen hostCounts) {
 	return seen
 }
 
-// forgetRemovedHosts subtracts the hosts that were removed from the mesh since the last count, from the roster size and from
-// the gate.
+// forgetRemovedHosts handles the hosts that were removed from the mesh since the last count. It lowers the known mesh size,
+// and stops counting them as unhealthy.
 func (g *failureGate) forgetRemovedHosts(seen hostCounts) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

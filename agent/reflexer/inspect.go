@@ -88,7 +88,7 @@ func (r *Runtime) Mute(req api.ReflexMute) error {
 	}
 
 	if len(rules) == 0 {
-		rules = []string{""} // all
+		rules = []string{""} // the empty name stands for all rules
 	}
 	until := r.cfg.Mesh.Self.Uptime() + d
 	for _, rule := range rules {

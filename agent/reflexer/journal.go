@@ -34,8 +34,8 @@ type actionJournal struct {
 
 	mu     sync.Mutex
 	flush  func(*os.File) error // (*os.File).Sync, except in tests
-	file   *journalFile         // nil: not created yet
-	number uint64               // number of the file
+	file   *journalFile         // the current journal file; nil until it is created
+	number uint64               // sequence number of the current journal file
 }
 
 // journalFile is one file of the journal. Its fields are guarded by the journal's mu.
@@ -175,7 +175,7 @@ func (j *actionJournal) sync(p *journalFile) error {
 	defer j.mu.Unlock()
 	switch {
 	case errors.Is(err, os.ErrClosed):
-		return p.err // nil: a snapshot on disk covers the file
+		return p.err // the file was closed after a snapshot, so its records are on disk unless p.err is set
 	case err != nil:
 		p.err = err // a failed flush is never retried on the same file
 	default:

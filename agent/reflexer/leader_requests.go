@@ -75,7 +75,7 @@ func (q *leaderRequests) forgetAttempt(o Order) {
 func (q *leaderRequests) actRequest(o Order) api.ActRequest {
 	return api.ActRequest{
 		Host: q.self.Name, Op: o.Do.Op, Rule: o.Rule, Stage: o.Stage,
-		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: ruleChainWithoutMarks(o.Chain), Cause: q.history.eventID(o.ID),
+		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: chainOfBaseRuleNames(o.Chain), Cause: q.history.eventID(o.ID),
 	}
 }
 
@@ -167,7 +167,7 @@ func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.A
 		permit, unsure = p, unsure || api.CodeOf(mesh.APIError(err)) == api.CodeUnknown
 		return err == nil || mesh.Refused(err), err
 	}
-	err := retryUntilSettled(ctx, func() error { return checkNotFrozen(q.freeze, action.App, false) }, func() (bool, error) {
+	err := retryUntilFinalResult(ctx, func() error { return checkNotFrozen(q.freeze, action.App, false) }, func() (bool, error) {
 		if q.leader.Leading() {
 			if ok, err := settled(q.leader.Permit(ctx, req)); ok {
 				return true, err
@@ -179,7 +179,8 @@ func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.A
 		return err == nil || mesh.Refused(err), err
 	})
 
-	// The budget token of a staged rule counts from its entry in the log, so this host may not reuse the key later.
+	// Forget the idempotency key after a final answer, and after a request to stop a copy. Also forget it if the rule is in
+	// a staged rollout: that budget token counts from its Raft log entry, so the key must not be reused later.
 	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 || action.Op == api.ActTake {
 		q.forgetAttempt(o)
 	}
@@ -191,7 +192,7 @@ func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.A
 
 // permitError turns the result of a permit request into the reason why the action is not done, or nil if it is permitted.
 func permitError(action api.ActRequest, permit api.Permit, err error, unsure bool, took time.Duration) error {
-	local := action.Op == api.ActNote || action.Op == api.ActTake // else the leader performs it
+	local := action.Op == api.ActNote || action.Op == api.ActTake // this host performs these actions; the leader performs all others
 	switch {
 	case unsure && !local && (err != nil || permit.Denied != ""):
 		return notDoneError{fmt.Errorf("%w: %w", ErrUnanswered, cmp.Or(err, errors.New(permit.Denied)))}
@@ -221,9 +222,9 @@ func requestPermit(ctx context.Context, voter *api.Client, req api.PermitRequest
 	})
 }
 
-// retryUntilSettled calls ask once a second until ask reports a final result, precheck fails or ctx ends. It returns the
+// retryUntilFinalResult calls ask once a second until ask reports a final result, precheck fails or ctx ends. It returns the
 // last error.
-func retryUntilSettled(ctx context.Context, precheck func() error, ask func() (settled bool, err error)) error {
+func retryUntilFinalResult(ctx context.Context, precheck func() error, ask func() (settled bool, err error)) error {
 	err, settled := error(nil), false
 	for !settled {
 		if err := precheck(); err != nil {

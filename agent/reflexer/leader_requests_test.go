@@ -62,12 +62,12 @@ func TestAskingEndsWithAFreeze(t *testing.T) {
 			return nil
 		}
 		ask := func() (bool, error) { asked++; return false, unheard }
-		if err := retryUntilSettled(t.Context(), may, ask); err != frozen || asked != 3 {
+		if err := retryUntilFinalResult(t.Context(), may, ask); err != frozen || asked != 3 {
 			t.Errorf("asked %d times: %v", asked, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
 		defer cancel()
-		if err := retryUntilSettled(ctx, func() error { return nil }, ask); err != unheard || asked != 6 {
+		if err := retryUntilFinalResult(ctx, func() error { return nil }, ask); err != unheard || asked != 6 {
 			t.Errorf("asked %d times: %v", asked, err)
 		}
 	})

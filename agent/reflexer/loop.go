@@ -32,13 +32,14 @@ type factSource interface {
 	Ready() <-chan struct{}
 	// Take appends the facts that came since the last Take.
 	Take(to []reflexes.Fact) []reflexes.Fact
-	// NeedFor turns on the senses that the rules read. The further variables in vars are read without urgency.
+	// NeedFor turns on the senses (sources of variables) that the rules read. It also turns on those for the extra variables
+	// in vars, which are not urgent.
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
 // loopConfig configures a loop. Disabled, Announce, Phase, Troubles, Cordons, Lease, Guard and Logger are optional.
 type loopConfig struct {
-	Dir    string // for state and journal; created if missing
+	Dir    string // directory for the engine's state and journal; created if missing
 	Host   string // seeds the jitter of back-offs
 	Senses factSource
 	// Clock returns the kernel's boot id and the uptime.
@@ -53,9 +54,11 @@ type loopConfig struct {
 	Announce func(rules []string)
 	// Phase gossips the progress of a rule on this host. It must not block.
 	Phase func(reflexes.Announcement)
-	// Troubles receives the rules that need an operator's attention, whether or not they have changed. It must not block.
+	// Troubles is called with the rules that need an operator's attention, even if the list has not changed. It must not
+	// block.
 	Troubles func([]reflexes.Trouble)
-	// Cordons receives the names of the rules that cordon the host, whether or not they have changed. It must not block.
+	// Cordons is called with the names of the rules that cordon the host, even if the list has not changed. It must not
+	// block.
 	Cordons func(rules []string)
 	// Lease is called once a second while an action waits only for its lease, and must not block. Call loop.Leased when the
 	// lease arrives. If Lease is nil, no lease is ever requested.
@@ -81,15 +84,15 @@ var (
 // Order is an action of a reflex that the engine has permitted and recorded, and that is now to be performed.
 type Order struct {
 	reflexes.Act
-	Revives bool // see reflexes.Rung
-	Repair  bool // see reflexes.Authority
+	Revives bool // the action restarts a copy that has exited; see reflexes.Rung
+	Repair  bool // the action is a local repair, which needs no leader; see reflexes.Authority
 }
 
 // ruleOutcome is a reflexes.Outcome together with the start time and the notifications of its action.
 type ruleOutcome struct {
 	reflexes.Outcome
-	Acted reflexes.Boot   // of Finished: when the action began; 0 if an earlier agent began it
-	Tells []intent.Action // of Finished: the emits and webhooks of the step
+	Acted reflexes.Boot   // when the finished action began; 0 if that was before the agent restarted
+	Tells []intent.Action // emit and webhook actions of the finished step
 }
 
 func (c *loopConfig) validate() error {
@@ -127,12 +130,12 @@ func (c *loopConfig) validate() error {
 // loop drives the reflex engine of a host on one goroutine: it feeds in facts, starts actions and stores the state.
 // Its methods may be called from any goroutine.
 type loop struct {
-	undecided atomic.Bool // see reflexes.Engine.Undecided
+	undecided atomic.Bool // it is not known yet whether a trouble from before the agent's start persists
 
 	cfg loopConfig
 	log *slog.Logger
 
-	wake        chan struct{} // cap 1: there are calls
+	wake        chan struct{} // capacity 1; signals that queuedCalls is not empty
 	done        chan struct{} // closed when Run has ended
 	mu          sync.Mutex
 	queuedCalls []engineCall // queued for the engine's goroutine, in order
@@ -150,9 +153,9 @@ type loop struct {
 	dirty             bool   // the state may have changed since the last snapshot
 	snapshotScheduled bool   // a snapshot is scheduled
 
-	needsReview bool // a firing or an outcome has come since the last review
+	needsReview bool // a rule has fired or had an outcome since publishRuleStates last ran
 
-	rules        []*reflexes.Rule // the last that were set; nil: none yet
+	rules        []*reflexes.Rule // the rules from the last SetRules call; nil before the first
 	panicBackoff time.Duration    // the last back-off after a panic with these rules; 0: none
 	backingOff   bool             // the engine has panicked, and runs without rules until the back-off ends
 }
@@ -162,7 +165,7 @@ type engineCall func(e *reflexes.Engine, now reflexes.Boot)
 
 // runningAction describes an action that has started and not ended yet.
 type runningAction struct {
-	acted reflexes.Boot   // when it began
+	acted reflexes.Boot   // when the action began
 	tells []intent.Action // the emits and webhooks of its step
 }
 
@@ -171,7 +174,7 @@ type actionResult struct {
 	act      reflexes.ActID
 	result   reflexes.Result
 	detail   string
-	denied   *permitDeniedError // of Denied
+	denied   *permitDeniedError // why the permit was denied; nil unless result is reflexes.Denied
 	meshWide bool               // the action needed a permit
 }
 

@@ -94,7 +94,7 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 			r.step(ctx)
 		case e := <-r.results:
 			r.finishAction(ctx, e)
-			if e.denied != nil { // a snapshot taken during the request counts the action as charged
+			if e.denied != nil { // snapshot now: one taken during the request would count the denied action as charged
 				r.snapshotScheduled = true
 				store.Reset(0)
 			}
@@ -108,7 +108,7 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 			r.publishRuleStates(review)
 		case <-store.C:
 			r.dirty, r.snapshotScheduled = false, false
-			r.publishRuleStates(review) // a variable that becomes unknown has no immediate outcome
+			r.publishRuleStates(review) // needed here too, because a variable that becomes unknown triggers no review
 			reviewIsSoon = false
 			if data, changed := r.snapshot(); changed && disk.queueSnapshot(data) {
 				r.storedState = snapshotWithoutTime(data)
@@ -117,7 +117,8 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 	}
 }
 
-// publishRuleStates passes the phases, troubles and cordons of the rules on, and sets the timer of the next review.
+// publishRuleStates passes the rules' phases, troubles and cordons to the callbacks in loopConfig, and sets the timer for
+// its next run.
 func (r *loop) publishRuleStates(next *time.Timer) {
 	r.needsReview = false
 	if !r.hasRules {
@@ -173,7 +174,7 @@ func (r *loop) runQueuedCalls() {
 	r.mu.Unlock()
 	r.dirty, r.needsReview = true, true
 	for range calls {
-		r.mu.Lock() // one at a time, so that a panic loses no other
+		r.mu.Lock() // dequeue one call at a time, so that a panic does not lose the others
 		f := r.queuedCalls[0]
 		r.queuedCalls[0], r.queuedCalls = nil, r.queuedCalls[1:]
 		r.mu.Unlock()
@@ -200,8 +201,8 @@ func (r *loop) step(ctx context.Context) {
 	r.flushOutcomes()
 }
 
-// startFiring permits, records and starts one action. Only one write without a flush lies between the permit and the start. An
-// action that must be durable also waits for a flush.
+// startFiring permits, records and starts one action. To keep the reaction fast, it writes the journal record without
+// syncing it. Only an action marked Durable waits for the sync before it runs.
 func (r *loop) startFiring(ctx context.Context, f reflexes.Firing) {
 	now := r.now()
 	r.needsReview = true
@@ -215,7 +216,7 @@ func (r *loop) startFiring(ctx context.Context, f reflexes.Firing) {
 	}
 
 	order := Order{Act: act, Revives: f.Rung.Revives(), Repair: authority.Repair}
-	order.Facts = slices.Clone(act.Facts) // the engine reuses its own
+	order.Facts = slices.Clone(act.Facts) // copy the facts, because the engine reuses its slice
 	file, err := r.journal.append(r.engine.TakeRecords())
 	r.running[act.ID] = runningAction{acted: r.now(), tells: act.Tell}
 
@@ -320,6 +321,6 @@ func snapshotWithoutTime(state []byte) string {
 		return ""
 	}
 	delete(fields, "at")
-	out, _ := json.Marshal(fields) // the fields were just decoded
+	out, _ := json.Marshal(fields) // cannot fail, because the fields were just decoded
 	return string(out)
 }

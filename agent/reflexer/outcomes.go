@@ -32,7 +32,7 @@ type outcomeRecorder struct {
 // record emits an outcome as an event, with one write and no flush, and queues the webhooks of a finished action.
 func (p *outcomeRecorder) record(t ruleOutcome) {
 	p.staging.noteOutcome(t)
-	rule, app := api.SplitRule(ruleNameWithoutMark(t.Rule))
+	rule, app := api.SplitRule(baseRuleName(t.Rule))
 	target := ""
 	if t.Target != (reflexes.Target{}) {
 		target = t.Target.String()
@@ -63,14 +63,14 @@ func (p *outcomeRecorder) record(t ruleOutcome) {
 			Rule: rule, App: app, Target: target, Facts: factValuesByVariable(t.Facts), Action: t.Action, Reason: describeWhyNotActed(t.Outcome), NeedsHuman: t.NeedsHuman(),
 		}
 	default:
-		return // a started action is emitted with its result
+		return // the start of an action has no event; one is emitted when it finishes
 	}
 
 	d := events.New(events.ReflexSubject(rule, p.self.Name), data).With(p.causeOf(t), p.assignments.Current().Index)
 	if t.Act != 0 {
 		d.ID = p.history.takeEventID(t.Act)
 	}
-	e := p.emit(d.Along(cmp.Or(ruleChainWithoutMarks(t.Chain), ruleNameWithoutMark(t.Rule)))) // the chain keeps a rule from answering its own event
+	e := p.emit(d.Along(cmp.Or(chainOfBaseRuleNames(t.Chain), baseRuleName(t.Rule)))) // the chain keeps a rule from answering its own event
 	if t.Kind == reflexes.Finished && e.ID != "" {
 		p.webhooks.enqueue(e, t)
 	}

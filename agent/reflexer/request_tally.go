@@ -38,8 +38,8 @@ func (t *requestTally) ingressHostsWithRequests() map[string]bool {
 	return hosts
 }
 
-// add takes the counters of some ingresses, by host, and returns the request facts of the copies in pids. A new process
-// begins at 0, so that the counts show whether a restart has helped.
+// add takes the request counters of some ingresses, by host, and returns facts about the failed requests of the copies in
+// pids. The counts start from 0 when a copy gets a new process, so that they show whether a restart has helped.
 func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]api.Traffic, now reflexes.Boot) (facts []reflexes.Fact) {
 	report := func(id workload.CopyID, failed, ratio reflexes.Value) {
 		target := reflexes.CopyTarget(id.String())

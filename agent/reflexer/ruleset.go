@@ -28,7 +28,7 @@ type ruleSet struct {
 	hasRules      bool              // the engine was given rules
 	running       []*reflexes.Rule  // the rules that the engine runs
 	descriptions  []api.LocalReflex // all rules, also those that are off, without their targets
-	safeguardVars []reflexes.VarID  // read by the engine itself
+	safeguardVars []reflexes.VarID  // variables that the engine's safeguards read, apart from those of the rules
 	watching      bool              // every variable is sensed, because a user is inspecting them
 	watchTimer    *time.Timer
 
@@ -49,7 +49,7 @@ func (s *ruleSet) findByName(name string) []api.LocalReflex {
 	defer s.mu.Unlock()
 	out := []api.LocalReflex{}
 	for _, l := range s.descriptions {
-		if name == "" || ruleNameWithoutMark(l.Name) == name || api.RuleName(ruleNameWithoutMark(l.Name), l.App) == name {
+		if name == "" || baseRuleName(l.Name) == name || api.RuleName(baseRuleName(l.Name), l.App) == name {
 			out = append(out, l)
 		}
 	}
@@ -150,8 +150,8 @@ func (s *ruleSet) ruleStates(ctx context.Context) (list []reflexes.Explanation, 
 	return s.loop.Explain(ctx, "")
 }
 
-// hasClaimRule reports whether a rule of this host may claim an IP address.
-func (s *ruleSet) hasClaimRule() bool {
+// hasAddressClaimRule reports whether a rule of this host may claim an IP address.
+func (s *ruleSet) hasAddressClaimRule() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool {
@@ -173,5 +173,5 @@ func (s *ruleSet) mayStopCopies() bool {
 func (s *ruleSet) hasVersion(v reflexes.Version) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool { return ruleNameWithoutMark(r.Name) == v.Rule && r.Staging().ID == v.Stage })
+	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool { return baseRuleName(r.Name) == v.Rule && r.Staging().ID == v.Stage })
 }

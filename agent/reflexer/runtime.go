@@ -46,7 +46,7 @@ type Config struct {
 	Copies      Copies
 	Freeze      Freeze
 	Leader      Leader
-	NATS        events.Upstream // for senses that listen to events
+	NATS        events.Upstream // NATS access for the senses that listen to events
 	// Emit records an event with one write and no flush. It returns the zero Event on failure.
 	Emit func(events.Draft) events.Event
 	// AddressesChanged is called when the set of IP addresses that this host wants or holds has changed. It must not block.
@@ -55,17 +55,18 @@ type Config struct {
 	Logger           *slog.Logger
 	Guard            *panics.Guard // optional
 
-	Labels   map[string]string // of this host
+	Labels   map[string]string // labels of this host
 	AllowRun bool              // whether hooks and senses may run commands
 	Units    []string          // systemd units on which reflexes may act
-	Networks map[string]string // networks of which reflexes may claim addresses, with the interface
-	Repairs  []string          // command lines and units that need no leader
+	Networks map[string]string // networks in which reflexes may claim addresses, each with its interface
+	Repairs  []string          // commands and systemd units that reflexes may use without a leader's permit
 	Source   hostconfig.Source // where the five settings above come from
 
-	// Cordon receives the names of the rules that cordon this host, whether or not they have changed. It must not block.
+	// Cordon is called with the names of the rules that cordon this host, even if the list has not changed. It must not
+	// block.
 	Cordon func(rules []string)
 
-	Output *output.Store // of the copies; nil if the driver keeps none
+	Output *output.Store // stored output of the copies; nil if the driver keeps none
 	// Traffic reads the counts of this host's ingress.
 	Traffic func(context.Context) ([]api.Traffic, error)
 
@@ -78,7 +79,8 @@ type Copies interface {
 	// Changed returns a channel that is closed at the next change of Reports.
 	Changed() <-chan struct{}
 	Of(app string) []workload.CopyID
-	// Restart and Signal call may just before they act, and return its error.
+	// Restart and Signal run the callback may just before they act. If it returns an error, they return that error and do
+	// nothing.
 	Restart(ctx context.Context, id workload.CopyID, why string, revives bool, may func() error) error
 	Signal(ctx context.Context, id workload.CopyID, sig syscall.Signal, may func() error) error
 	StopLocal(workload.CopyID) error
@@ -119,11 +121,11 @@ type Runtime struct {
 func New(cfg Config) (_ *Runtime, err error) {
 	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{requested: map[string]senseRequest{}}}
 	r.history = &copyHistory{copies: map[string]*copyRecord{}, eventIDs: map[reflexes.ActID]string{}}
-	r.history.seedGenerations(cfg.Assignments.Current().Assignments)
+	r.history.loadStoredGenerations(cfg.Assignments.Current().Assignments)
 	r.turns = &ruleTurnTaking{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked, started: time.Now()}
 	r.troubles = &troubleList{reportNow: cfg.ReportNow}
 
-	// The loop calls back only once it runs, when the other parts exist.
+	// These callbacks use parts that are created below. That is safe, because the loop calls them only once it runs.
 	r.loop, err = newLoop(loopConfig{
 		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
 		Announce: r.turns.announceRulesWantingToAct, Troubles: r.troubles.replace, Cordons: r.reportCordons,

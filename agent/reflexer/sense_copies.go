@@ -63,7 +63,7 @@ func (s *copySense) Run(ctx context.Context, emit senses.Emit) error {
 // copyFacts turns reports into facts: changed values, and uptimes.
 type copyFacts struct {
 	sense *copySense
-	known map[string]copies.CopyReport // by copy
+	known map[string]copies.CopyReport // the last report of each copy, by copy ID
 	apps  map[string][2]int            // by app: the number of copies, and of ready copies
 	facts []reflexes.Fact
 	now   reflexes.Boot
@@ -74,7 +74,7 @@ func (f *copyFacts) collect(reports []copies.CopyReport, now reflexes.Boot) []re
 	seen, apps := map[string]bool{}, map[string][2]int{}
 	list := make([]senses.Copy, 0, len(reports))
 
-	asked := map[string]intent.Resources{} // by app
+	asked := map[string]intent.Resources{} // the resources that each app has declared
 	for _, a := range f.sense.assignments.Current().Assignments {
 		asked[a.Placement.App] = a.Spec.Resources
 	}
@@ -113,7 +113,7 @@ func (f *copyFacts) addCopyFacts(id string, r copies.CopyReport) {
 		f.sense.rules.set.Offer([]reflexes.Fact{{Var: reflexes.ExitCount, Target: t, Value: reflexes.Int(f.sense.history.exitCount(id)), At: f.now}})
 	}
 	if !known || was.Restarts != r.Restarts {
-		f.sense.offerRestartCount(id, r.Restarts)
+		f.sense.sendRestartCountToEngine(id, r.Restarts)
 	}
 	if (r.Ready || r.BestReady > 0) && f.sense.history.markFirstReady(id, r.Generation) {
 		f.sense.loop.Mute("", t, f.now, true)
@@ -188,7 +188,7 @@ func (f *copyFacts) forgetCopy(id string) {
 // is passed before the next exit, so that it does not trigger the rule again.
 func (s *copySense) handleEvent(e copies.Event, id string) {
 	if d, again := e.Data.(events.AppRestarted); again {
-		s.offerRestartCount(e.Copy.String(), d.Start-1)
+		s.sendRestartCountToEngine(e.Copy.String(), d.Start-1)
 		return
 	}
 	exit, ended := s.history.recordEvent(e, id, s.self.Uptime())
@@ -199,24 +199,24 @@ func (s *copySense) handleEvent(e copies.Event, id string) {
 		time.AfterFunc(oomDelay, func() {
 			killed, ok := s.watched.Killed(exit.Copy)
 			exit.OOM = ok && isRecentOOMKill(killed, exit.At)
-			s.offerExit(exit)
+			s.sendExitToEngine(exit)
 		})
 		return
 	}
-	s.offerExit(exit)
+	s.sendExitToEngine(exit)
 }
 
-// offerRestartCount passes a copy's restart count to the engine.
-func (s *copySense) offerRestartCount(copy string, restarts int) {
+// sendRestartCountToEngine passes a copy's restart count to the engine.
+func (s *copySense) sendRestartCountToEngine(copy string, restarts int) {
 	now := s.self.Uptime()
 	s.rules.set.Offer([]reflexes.Fact{{
 		Var: reflexes.AppRestarts, Target: reflexes.CopyTarget(copy), Value: reflexes.Int(int64(restarts)), At: now, Cause: s.history.causeOfChange(copy, now),
 	}})
 }
 
-// offerExit passes the facts of an exit to the engine, except whether the copy is running. Run emits that fact from the
+// sendExitToEngine passes the facts of an exit to the engine, except whether the copy is running. Run emits that fact from the
 // reports.
-func (s *copySense) offerExit(exit reflexes.Exit) {
+func (s *copySense) sendExitToEngine(exit reflexes.Exit) {
 	s.rules.set.Offer(exit.Facts(nil)[1:])
 }
 

@@ -32,7 +32,7 @@ type outputSense struct {
 type scannedCopy struct {
 	scanner  *output.Scanner
 	pid      int
-	patterns map[reflexes.Target]*linePattern // by the target of their facts
+	patterns map[reflexes.Target]*linePattern // keyed by the target under which each pattern's match count is reported
 }
 
 type linePattern struct {

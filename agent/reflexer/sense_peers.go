@@ -54,7 +54,7 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 
 		t, last := reflexes.Target{Scope: reflexes.ScopePeer, Name: m.Name}, emitted[m.Name]
 		add := func(id reflexes.VarID, v float64, at reflexes.Boot) {
-			value := reflexes.Value{} // the peer could not measure it
+			value := reflexes.Value{} // stays unknown if the other host could not measure the value (v < 0)
 			if v >= 0 {
 				value = reflexes.Float(v)
 			}

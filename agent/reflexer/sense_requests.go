@@ -19,8 +19,8 @@ const (
 	// The ingress of another host is polled every requestsEvery, and has requestsTimeout to answer.
 	requestsEvery   = 5 * time.Second
 	requestsTimeout = 2 * time.Second
-	// hostsPerRound bounds one poll: it asks up to this many hosts that have sent requests, and as many other hosts in
-	// rotation.
+	// hostsPerRound limits one poll. It asks up to this many hosts whose ingress has sent requests to local copies, plus up
+	// to this many other hosts in rotation.
 	hostsPerRound = 16
 )
 
@@ -48,7 +48,7 @@ func (s *requestSense) Vars() []reflexes.VarID { return requestVars }
 func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
 	var tally requestTally
 	for round := 0; ; round++ {
-		pids := s.routedCopies()
+		pids := s.pidsOfRoutedCopies()
 		var readings map[string][]api.Traffic
 		if len(pids) > 0 {
 			readings = s.readTraffic(ctx, s.hostsToAsk(tally.ingressHostsWithRequests(), round))
@@ -62,8 +62,8 @@ func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// routedCopies returns the process id of each local copy that has a route, and whose request counts a rule or a user reads.
-func (s *requestSense) routedCopies() map[workload.CopyID]int {
+// pidsOfRoutedCopies returns the process id of each local copy that has a route, and whose request counts a rule or a user reads.
+func (s *requestSense) pidsOfRoutedCopies() map[workload.CopyID]int {
 	routed := map[string]bool{}
 	for _, a := range s.assignments.Current().Assignments {
 		routed[a.Placement.App] = len(a.Spec.Routes) > 0

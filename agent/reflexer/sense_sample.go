@@ -15,8 +15,8 @@ import (
 // maxKeep bounds how long one call of Sample keeps a sense running.
 const maxKeep = 10 * time.Minute
 
-// Sample returns the readings of the named senses that have a command. It keeps those senses running for the duration keep,
-// whether or not a rule reads them. It leaves out a sense that awaits its first reading.
+// Sample returns the current readings of the named senses; it ignores those that run no command. keep is how long those
+// senses then stay running, even if no rule reads them. A sense that has had no reading yet is left out.
 func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.SenseSample {
 	facts := map[string]map[reflexes.VarID]reflexes.Fact{}
 	for _, name := range names {
@@ -72,8 +72,8 @@ type senseRequest struct {
 	end          *time.Timer
 }
 
-// keepSenseRunning runs a user's sense for at least keep from now. It returns the time of the first request for this
-// declaration of the sense.
+// keepSenseRunning keeps a user-declared sense running until at least now+keep. It returns when the sense was first
+// requested with its current declaration.
 func (s *ruleSet) keepSenseRunning(own *senses.Own, spec intent.Sense, now reflexes.Boot, keep time.Duration) (began reflexes.Boot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +92,7 @@ func (s *ruleSet) keepSenseRunning(own *senses.Own, spec intent.Sense, now refle
 	next.end = time.AfterFunc(until-now, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.requested[spec.Name].until == until { // else a later request came as the timer fired
+		if s.requested[spec.Name].until == until { // skip the removal if a later request extended the time just as the timer fired
 			delete(s.requested, spec.Name)
 			changed()
 		}

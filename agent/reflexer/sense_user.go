@@ -30,10 +30,10 @@ type userSenses struct {
 
 	own            *senses.Own
 	listener       *events.Listener
-	declaredSenses map[string]loadedSense // by name; belongs to the caller of load
+	declaredSenses map[string]loadedSense // keyed by name; only the goroutine that calls load uses it
 
 	mu          sync.Mutex
-	eventSenses map[string]*senses.Events // the senses of events, by name
+	eventSenses map[string]*senses.Events // the senses that listen to events, by name
 
 }
 
@@ -50,7 +50,7 @@ func (u *userSenses) load(assignments topology.HostAssignments) {
 	same := len(u.declaredSenses) == len(assignments.Senses)
 
 	for _, spec := range assignments.Senses {
-		text, _ := json.Marshal(spec) // the values came from JSON
+		text, _ := json.Marshal(spec) // cannot fail, because spec was decoded from JSON
 		one, known := u.declaredSenses[spec.Name]
 		if !known || one.text != string(text) {
 			same = false
@@ -111,7 +111,7 @@ func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	for i, p := range s.Events {
 		var err error
 		if filters[i], err = events.CompileFilter(p); err != nil {
-			return nil, err // a pattern of a later release, which has other events
+			return nil, err // the pattern may name events that only a later release knows
 		}
 	}
 

@@ -26,7 +26,8 @@ const (
 	// after each change of stage, while the leader chooses a first host.
 	stageScan  = time.Second
 	stageScans = 10
-	// repairWindow is how long after a local repair a failure of this host counts against the staged rule.
+	// repairWindow is how long after a local repair (an action that needs no leader) a failure of this host is blamed on the
+	// rule, if that rule is being rolled out in stages.
 	repairWindow = time.Minute
 )
 
@@ -42,7 +43,7 @@ type ruleRolloutTracker struct {
 	mu        sync.Mutex
 	failures  map[reflexes.Version]string // the first failure of a version here
 	hasTarget map[reflexes.Version]bool   // for each scanned version: whether it has a target here
-	scanned   map[reflexes.Version]bool   // the result of the last scan, confirmed or not
+	scanned   map[reflexes.Version]bool   // raw result of the last scan; "no target" enters hasTarget only after a second scan
 	wake      chan struct{}               // cap 1: the stages have changed
 
 	repaired map[reflexes.Version]time.Time // when each version was last about to make a local repair
@@ -75,16 +76,16 @@ func ruleVariants(d declaredReflex, stages []topology.RuleStage) []ruleVariant {
 	return []ruleVariant{{name: name, reflex: *st.Former}, {name + nextMark, d.reflex, mine}}
 }
 
-// ruleNameWithoutMark returns the name of a rule without nextMark, the suffix of a version that is only observed.
-func ruleNameWithoutMark(name string) string { return strings.TrimSuffix(name, nextMark) }
+// baseRuleName returns the name of a rule without nextMark, the suffix of a version that is only observed.
+func baseRuleName(name string) string { return strings.TrimSuffix(name, nextMark) }
 
-// ruleChainWithoutMarks removes nextMark from all rule names in a chain of rules.
-func ruleChainWithoutMarks(chain string) string { return strings.ReplaceAll(chain, nextMark, "") }
+// chainOfBaseRuleNames removes nextMark from all rule names in a chain of rules.
+func chainOfBaseRuleNames(chain string) string { return strings.ReplaceAll(chain, nextMark, "") }
 
 // stageOf returns the stage of a rule in the current assignments.
 func (s *ruleRolloutTracker) stageOf(rule string) (topology.RuleStage, bool) {
 	for _, st := range s.assignments.Current().Stages {
-		if st.Rule == ruleNameWithoutMark(rule) {
+		if st.Rule == baseRuleName(rule) {
 			return st, true
 		}
 	}
@@ -154,8 +155,8 @@ func (s *ruleRolloutTracker) recordFailure(v reflexes.Version, why string) {
 	}
 }
 
-// noteLocalRepair lets the leader know that a version on trial is about to make a local repair. The host
-// does not wait for that.
+// noteLocalRepair notifies the leader that a rule version in a staged rollout is about to take an action that needs no
+// permit (a local repair). It does not wait for the report to be delivered.
 func (s *ruleRolloutTracker) noteLocalRepair(v reflexes.Version) {
 	if v.Stage == 0 {
 		return
@@ -217,8 +218,8 @@ func (s *ruleRolloutTracker) findTargets(ctx context.Context, stages []topology.
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The senses of a rule that was just loaded have delivered no target yet, so only a second
-	// scan shows that there is none.
+	// The senses of a newly loaded rule may not have reported any target yet. So conclude that a rule has no target only on
+	// its second scan.
 	scanned := s.scanned
 	s.scanned = maps.Clone(has)
 	maps.DeleteFunc(has, func(v reflexes.Version, found bool) bool {

@@ -40,7 +40,7 @@ func TestVersionsOfAStagedRule(t *testing.T) {
 			continue
 		}
 		for i, v := range got {
-			if s := (shown{v.name, v.reflex.When, v.stage.Why, v.stage.ID, v.stage.Whole}); s != c.want[i] || ruleNameWithoutMark(v.name) != "web/flee" {
+			if s := (shown{v.name, v.reflex.When, v.stage.Why, v.stage.ID, v.stage.Whole}); s != c.want[i] || baseRuleName(v.name) != "web/flee" {
 				t.Errorf("%s: %+v, want %+v", c.name, s, c.want[i])
 			}
 		}

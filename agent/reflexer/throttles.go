@@ -34,12 +34,12 @@ const (
 type throttle struct {
 	On     reflexes.Target `json:"on"`
 	Rule   string          `json:"rule"`
-	Target reflexes.Target `json:"target"` // of the rule
+	Target reflexes.Target `json:"target"` // the target for which the rule fired; it may differ from On
 	Act    reflexes.ActID  `json:"act"`
 	CPU    float64         `json:"cpu,omitempty"`    // cores
 	Memory int64           `json:"memory,omitempty"` // bytes
 	Boot   string          `json:"boot"`
-	Until  reflexes.Boot   `json:"until,omitempty"` // 0: until the incident ends
+	Until  reflexes.Boot   `json:"until,omitempty"` // when the throttle expires; 0 means when the rule's incident ends
 	// Pid is the throttled process of a copy, whose restart ends the throttle. The throttle of a unit outlives its
 	// processes.
 	Pid   int    `json:"pid,omitempty"`
@@ -257,15 +257,15 @@ func (t *throttles) reconcile(ctx context.Context) time.Duration {
 		return time.Hour
 	}
 	t.mu.Lock()
-	seen := slices.Clone(t.list) // a newer throttle must not be judged by an older state of its rule
+	seen := slices.Clone(t.list) // copy the list first, so that no throttle is judged by rule states older than itself
 	t.mu.Unlock()
 	list, known := t.rules.ruleStates(ctx)
 	active, rules := t.rules.openIncidents(list)
 	return t.expireAndApply(ctx, seen, func(one throttle, now reflexes.Boot) bool { return t.hasEnded(one, now, active, rules, known) })
 }
 
-// expireAndApply ends the expired throttles among seen, applies all pending changes, and returns the
-// time until the next check.
+// expireAndApply ends the throttles that are listed in seen and for which the callback over returns true. It then applies
+// all pending changes, and returns the time until the next check.
 func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over func(one throttle, now reflexes.Boot) bool) time.Duration {
 	now := t.self.Uptime()
 	t.mu.Lock()

@@ -21,7 +21,7 @@ type troubleList struct {
 func (l *troubleList) replace(troubles []reflexes.Trouble) {
 	var found []api.ReflexTrouble
 	for _, t := range troubles {
-		name, app := api.SplitRule(ruleNameWithoutMark(t.Rule))
+		name, app := api.SplitRule(baseRuleName(t.Rule))
 		if n := len(found); n > 0 && found[n-1].Reflex == name && found[n-1].App == app {
 			continue
 		}
@@ -46,7 +46,7 @@ func (r *Runtime) Troubles() []api.ReflexTrouble {
 
 	for _, rule := range r.rules.findByName("") {
 		if rule.Error != "" {
-			list = append(list, api.ReflexTrouble{Reflex: ruleNameWithoutMark(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
+			list = append(list, api.ReflexTrouble{Reflex: baseRuleName(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
 		}
 	}
 	return api.BoundReflexTroubles(list)
@@ -58,7 +58,7 @@ func (r *Runtime) reportCordons(rules []string) {
 		return
 	}
 	for i, rule := range rules {
-		rules[i] = ruleNameWithoutMark(rule)
+		rules[i] = baseRuleName(rule)
 	}
 	r.cfg.Cordon(slices.Compact(rules))
 }

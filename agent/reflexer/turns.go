@@ -23,18 +23,19 @@ type ruleTurnTaking struct {
 // announceRulesWantingToAct gossips which rules want to act here.
 func (t *ruleTurnTaking) announceRulesWantingToAct(rules []string) {
 	for i := range rules {
-		rules[i] = ruleNameWithoutMark(rules[i])
+		rules[i] = baseRuleName(rules[i])
 	}
 	t.pool.AnnouncePending(slices.Compact(slices.Sorted(slices.Values(rules))))
 }
 
 func (t *ruleTurnTaking) announcePhase(a reflexes.Announcement) {
-	t.pool.AnnouncePhase(ruleNameWithoutMark(a.Rule), uint8(a.Phase))
+	t.pool.AnnouncePhase(baseRuleName(a.Rule), uint8(a.Phase))
 }
 
-// addOtherHostsProgress adds to an Authority what gossip says about the other hosts' progress with the rule of a firing.
+// addOtherHostsProgress fills in the fields of an Authority that describe how far other hosts have got with the firing's
+// rule, according to gossip.
 func (t *ruleTurnTaking) addOtherHostsProgress(f reflexes.Firing, a *reflexes.Authority) {
-	rule := ruleNameWithoutMark(f.Rule)
+	rule := baseRuleName(f.Rule)
 	a.SameRule = 1 + t.pool.PendingHosts(rule)
 	a.JustStarted = time.Since(t.started) < hearAllPhases
 	for _, heard := range t.pool.Phases(rule, reflexes.PhaseExpiry) {

@@ -19,7 +19,7 @@ import (
 
 const (
 	webhookTries     = 3
-	webhookPause     = time.Second // before the second try; four times as long before the next
+	webhookPause     = time.Second // pause before the second attempt; each later pause is four times as long
 	webhookQueueSize = 64          // queue length; further webhooks are dropped
 	webhookWorkers   = 4           // concurrent deliveries
 )
@@ -28,7 +28,7 @@ const (
 // when the agent stops; the events stay recorded.
 type webhookSender struct {
 	send   posting.Sender
-	pause  time.Duration // before the second try
+	pause  time.Duration // pause before the second attempt to deliver a webhook
 	failed func(h webhook, err error)
 	queue  chan webhook
 }
@@ -36,8 +36,8 @@ type webhookSender struct {
 // webhook is one event that is queued for delivery to one URL.
 type webhook struct {
 	url          string
-	rule, target string // that the event is about
-	id, chain    string // of the event
+	rule, target string // the rule and target that the event is about
+	id, chain    string // the event's ID, and the chain of rules that led to the event
 	body         []byte
 	customBody   bool // body is the rule's own JSON, not the event
 }
