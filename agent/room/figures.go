@@ -12,7 +12,7 @@ import (
 // diskStats are the free space and inodes of a file system.
 type diskStats struct {
 	free, size       int64 // bytes, as users other than root see them
-	filesFree, files int64 // inodes; 0 files: it has no limit
+	filesFree, files int64 // free and total inodes; files is 0 if the file system has no inode limit
 	readOnly         bool
 }
 
@@ -29,8 +29,8 @@ func statfs(dir string) (diskStats, error) {
 	}, nil
 }
 
-// A disk is full with less than fullBelow bytes free, or less than a 64th of a small disk. It stays full until twice as much
-// is free. The same applies to inodes, with filesBelow.
+// A disk counts as full if its free space is below fullBelow bytes or 1/64 of its size, whichever is less. It stays full
+// until twice as much is free. The same applies to inodes, with filesBelow.
 const (
 	fullBelow  = 4 << 20
 	filesBelow = 64
@@ -55,8 +55,8 @@ func (f diskStats) whyUnwritable(wasUnwritable bool) string {
 	return ""
 }
 
-// A disk is low on space with less than lowBelow bytes free, or less than a fifth of a small disk. A database needs free
-// space to work.
+// A disk is low on space if its free space is below lowBelow bytes or a fifth of its size, whichever is less. The margin is
+// large because databases need free space to work.
 const (
 	lowBelow = 1 << 30
 	lowPart  = 5

@@ -1,5 +1,5 @@
-// Package room watches whether the disk below data_dir accepts writes. It keeps spare files there, whose space serves the
-// writes that must succeed on a full disk.
+// Package room watches whether the disk of data_dir accepts writes. It reserves space there in spare files, for the writes
+// that must succeed even on a full disk.
 package room
 
 import (
@@ -18,8 +18,8 @@ import (
 
 const (
 	checkEvery = 2 * time.Second
-	// Every probeEveryChecks-th check also probes the disk. A check that lasts for hangSteps times checkEvery finds the disk
-	// hung. A busy disk may need several seconds for a flush.
+	// One check in probeEveryChecks also calls probeDisk. The disk counts as hung if a check takes hangSteps times
+	// checkEvery. That limit is generous, because a busy disk may need several seconds for a flush.
 	probeEveryChecks = 2
 	hangSteps        = 9
 	// testWriteEvery is how often a test write is made on a disk that seems healthy, because statfs does not show an
@@ -42,7 +42,7 @@ type Change struct {
 
 // Config configures a Watch. Dir and Changed are required.
 type Config struct {
-	Dir     string       // where the agent writes
+	Dir     string       // directory in which the agent writes; its file system is watched
 	Grows   []string     // files below Dir that must be able to grow on a full disk
 	Changed func(Change) // called from Run
 	Logger  *slog.Logger // default: none
@@ -52,7 +52,7 @@ type Config struct {
 	Fault func() error
 
 	stat      func(dir string) (diskStats, error) // statfs, except in tests
-	testWrite func(dir string) error              // a write, except in tests
+	testWrite func(dir string) error              // makes a test write in dir; replaced in tests
 	probe     func(dir string) error
 }
 
@@ -66,7 +66,7 @@ type Watch struct {
 	checks  int
 	triedAt time.Time
 	wroteAt time.Time // the last test write
-	free    int64     // at that write
+	free    int64     // free bytes at the time of the last test write
 }
 
 // New returns a Watch, which does nothing before Run.
@@ -121,7 +121,7 @@ func (w *Watch) Run(ctx context.Context) error {
 	}
 
 	looked := make(chan checkResult, 1)
-	doubted := true // at the start nothing is known
+	doubted := true // make a test write in the first check, since the disk's state is unknown
 	for free := int64(0); ; {
 		go func() { looked <- w.check(doubted) }()
 		var found checkResult
@@ -195,14 +195,14 @@ func (w *Watch) testWrite(f diskStats, doubted bool) string {
 		return durable.NoInodes
 	}
 	if err == nil && f.free >= minFreeForSpares {
-		if err := w.createSpares(); err != nil {
+		if err := w.reserveSpareSpace(); err != nil {
 			w.cfg.Logger.Warn("keep room for a full disk", "dir", w.cfg.Dir, "error", err)
 		}
 	}
 	return durable.Refusal(err)
 }
 
-func (w *Watch) createSpares() error {
+func (w *Watch) reserveSpareSpace() error {
 	errs := []error{durable.Provide(w.cfg.Dir), createProbeFile(w.cfg.Dir)}
 	for _, path := range w.cfg.Grows {
 		errs = append(errs, durable.Reserve(path, growthReserve))
