@@ -16,7 +16,7 @@ import (
 const (
 	minInterval       = 2 * time.Second
 	intervalPerHost   = 10 * time.Millisecond
-	minValidity       = 15 * time.Second // of a reading; at least three intervals
+	minValidity       = 15 * time.Second // a reading stays valid this long, or for three polling intervals if that is longer
 	askTimeout        = 1500 * time.Millisecond
 	maxConcurrentAsks = 64
 	// askWindow is how long one Collect keeps starting requests. The next Collect asks the remaining hosts first.
@@ -44,11 +44,12 @@ func NewCollector(ask func(ctx context.Context, host string, req api.SampleReque
 // Collect asks the hosts that measure the reads, unless it has asked them within the polling interval, and returns the
 // current values. It takes at most two seconds. The caller must not change the samples.
 //
-// Each measured read has an entry in values, or a reason in why. A rate has both while none of its samples has a Rate. The
-// samples of a metric have a Rate only if reads also contains that metric's rate.
+// Each read that hosts measure has an entry in values, or an entry in why that explains its absence. A read of a rate has
+// both until a second reading gives one of its samples a Rate. The samples of a metric have a Rate only if the caller also
+// asks for that metric's rate.
 func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, why map[intent.Read]string) {
 	sources, why := findSources(reads, state, obs)
-	needed := map[source]bool{} // true: with its rates
+	needed := map[source]bool{} // the sources to read; true if a source's rates are needed too
 	for read, list := range sources {
 		for _, s := range list {
 			needed[s] = needed[s] || read.Topic == intent.TopicRate || read.Topic == intent.TopicCPU
@@ -67,7 +68,7 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 
 	interval := max(minInterval, time.Duration(len(hosts))*intervalPerHost)
 	validity := max(minValidity, 3*interval)
-	c.askDue(ctx, hosts, interval, validity)
+	c.pollDueHosts(ctx, hosts, interval, validity)
 
 	values = map[intent.Read][]intent.Sample{}
 	c.reads, c.sources, c.oldest = reads, sources, time.Now().Add(-validity)
@@ -83,8 +84,8 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 	return values, why
 }
 
-// askDue asks each host that has a reading due for all of its readings. It begins with the hosts that have waited longest.
-func (c *Collector) askDue(ctx context.Context, hosts map[string][]*reading, interval, validity time.Duration) {
+// pollDueHosts asks each host that has a reading due for all of its readings. It begins with the hosts that have waited longest.
+func (c *Collector) pollDueHosts(ctx context.Context, hosts map[string][]*reading, interval, validity time.Duration) {
 	begun := time.Now()
 	var due []*reading // for each host, the reading that has waited longest
 	for _, list := range hosts {
@@ -131,7 +132,8 @@ func sampleRequest(list []*reading, keep time.Duration) api.SampleRequest {
 	return api.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
 }
 
-// findSources returns the sources of each measured read in a fixed order, or the reason why it has none.
+// findSources returns, for each value that a program reads and hosts measure, the hosts or copies to get it from, in a fixed
+// order. For a value without any source, it returns the reason in why.
 func findSources(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
 	sources, why = map[intent.Read][]source{}, map[intent.Read]string{}
 	ready := sync.OnceValue(func() map[string][]source { return readyCopies(state, obs) })

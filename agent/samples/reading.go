@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	rateSpan  = 30 * time.Second // at least the validity of a reading
-	maxPoints = 32               // of one series, however often its host is asked
+	rateSpan  = 30 * time.Second // time span over which rates are computed, unless a reading stays valid for longer
+	maxPoints = 32               // maximum number of points kept for one series, however often its host is asked
 	mebibyte  = 1 << 20
 )
 
 // source is one value at one place: a sense or an app's traffic on a host, or a metric, the CPU or the memory of one copy.
 type source struct {
-	read   intent.Read // as the host is asked: without Host, and a metric in place of its rate
+	read   intent.Read // the read as it is sent to the host: Host is empty, and a rate is replaced by its metric
 	host   string
-	n, pid int // of the copy; a new process is a new source
+	n, pid int // the copy's number and process ID; a new process is a new source
 }
 
 func (s source) copyID() string { return s.read.App + "/" + strconv.Itoa(s.n) }
@@ -38,15 +38,15 @@ func (s source) String() string {
 // reading holds the last request to a source and its latest samples. Its methods read no clock.
 type reading struct {
 	source
-	needsRates bool      // some read needs its rates
-	askedAt    time.Time // the last request
+	needsRates bool      // the program reads a rate that is computed from this source
+	askedAt    time.Time // when the source was last asked
 	failure    string    // why the last request gave no reading
 
-	at       time.Time // the last reading; the fields below belong to it
+	at       time.Time // time of the last successful reading, which the fields below describe
 	since    time.Time // the start of the copy's process
 	samples  []intent.Sample
 	whyEmpty string                    // why there are no samples
-	points   map[string][]counterPoint // the recent values of each series, if rated
+	points   map[string][]counterPoint // recent values of each series; kept only if needsRates is set
 	traffic  trafficWindow
 }
 
@@ -137,7 +137,7 @@ func addPoint(points []counterPoint, p counterPoint, oldest time.Time) (_ []coun
 		points = points[1:]
 	}
 	points = append(points, p)
-	if growth := roundSignificant((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); isFinite(growth) { // NaN with one point
+	if growth := roundSignificant((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); isFinite(growth) { // with a single point the quotient is NaN, so there is no rate yet
 		rate = &growth
 	}
 	return points, rate

@@ -21,8 +21,8 @@ type Sampler struct {
 	Assignments func() topology.HostAssignments
 	Reports     func() []copies.CopyReport
 	Measure     func([]copies.CopyReport) []api.CopyUsage
-	Traffic     func(context.Context) ([]api.Traffic, error) // of the ingress
-	// Senses returns the readings of the named senses, and keeps those senses running for the duration keep.
+	Traffic     func(context.Context) ([]api.Traffic, error) // returns the request counters of this host's ingress
+	// Senses returns the readings of the named senses. keep is how long those senses must stay running.
 	Senses  func(names []string, keep time.Duration) map[string]api.SenseSample
 	Scrapes *Scrapes
 }
@@ -59,12 +59,13 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 		}
 	}
 
-	// A scrape path changes without a new version, and so without a new report.
+	// Take the scrape paths from the assignments. A path can change without a new version of the app, and the copy's report
+	// would not show that.
 	declared := map[topology.CopyKey]map[string]intent.Port{}
 	for _, a := range s.Assignments().Assignments {
 		declared[a.Placement.Key()] = a.Spec.Ports
 	}
-	addrs := slices.Compact([]string{s.HostAddr(), "127.0.0.1", "::1"}) // in the order in which checks try them
+	addrs := slices.Compact([]string{s.HostAddr(), "127.0.0.1", "::1"}) // the same addresses, in the same order, that health checks try
 
 	var mu sync.Mutex
 	var scraping sync.WaitGroup
@@ -88,7 +89,7 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 			}
 			if metrics[app] != nil {
 				addrs := addrs
-				if r.Addr.IsValid() { // the host's port of that number belongs to another program
+				if r.Addr.IsValid() { // the copy has its own address; the same port on the host would be another program's
 					addrs = []string{r.Addr.String()}
 				}
 				c.Metrics, c.Failed = s.scrape(ctx, r, addrs, declared[topology.CopyKey(r.ID)], metrics[app])

@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	sampleTimeout = time.Second      // for all copies of a host together; below askTimeout
-	scrapeTimeout = 10 * time.Second // a scrape that outlasts its request serves a later request
-	maxBody       = 16 << 20         // of one scrape
-	maxLine       = 4 << 10          // of a wanted series
-	maxSeries     = 500              // of one name in one copy
+	sampleTimeout = time.Second      // time limit for sampling all copies of a host; shorter than askTimeout
+	scrapeTimeout = 10 * time.Second // time limit for one scrape, which may outlast its request and serve a later one
+	maxBody       = 16 << 20         // maximum size of one scraped page, in bytes
+	maxLine       = 4 << 10          // maximum length of the line of a wanted series, in bytes
+	maxSeries     = 500              // maximum number of series of one metric in one copy
 )
 
 // scrapeCopy reads the named metrics from each port of a copy that has a scrape path. If not all series of a metric could be
@@ -89,7 +89,7 @@ func scrapePort(ctx context.Context, addrs []string, port int, path string, want
 				if conn, failed = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(addr, strconv.Itoa(port))); failed == nil {
 					return conn, nil
 				} else if err == nil {
-					err = failed // the last address may fail only because the host has no IPv6
+					err = failed // keep the first error: the last address may fail only because the host has no IPv6
 				}
 			}
 			return nil, err
@@ -119,7 +119,7 @@ type wantedMetrics map[string]*metricLines
 type metricLines struct {
 	text  []byte
 	count int
-	err   error // a bound was exceeded
+	err   error // set if the metric exceeds maxLine or maxSeries
 }
 
 // readPage keeps those lines of a page of metrics that belong to a wanted metric.
@@ -160,7 +160,7 @@ func (l *metricLines) parse(name string) (list []intent.Sample, err error) {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(bytes.NewReader(l.text))
 	if fault, ok := errors.AsType[expfmt.ParseError](err); ok {
-		return nil, errors.New(clip.Text(fault.Msg)) // its line number is not that of the page
+		return nil, errors.New(clip.Text(fault.Msg)) // drop the line number, which refers to the filtered text and not to the page
 	}
 	for _, m := range families[name].GetMetric() {
 		s := intent.Sample{Value: m.GetUntyped().GetValue(), Labels: map[string]string{}}

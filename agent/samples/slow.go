@@ -44,7 +44,7 @@ type pendingScrape struct {
 func (s *Scrapes) await(ctx context.Context, key scrapeKey, scrape func(context.Context) scrapeResult) (scrapeResult, bool) {
 	s.mu.Lock()
 	for key, p := range s.pending {
-		if time.Since(p.begun) > scrapeTimeout+2*minInterval { // nobody has asked for it
+		if time.Since(p.begun) > scrapeTimeout+2*minInterval { // drop a finished scrape whose result nobody has collected
 			delete(s.pending, key)
 		}
 	}

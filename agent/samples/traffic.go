@@ -95,7 +95,7 @@ func combineTraffic(read intent.Read, sources []source, readings map[source]*rea
 		for digit := 1; digit < len(rates); digit++ {
 			list = append(list, intent.Sample{Labels: map[string]string{"code": strconv.Itoa(digit) + "xx"}, Value: roundSignificant(rates[digit])})
 		}
-		if all.Open > 0 { // divided by the whole span, or the first readings would mistake long polls for a burst
+		if all.Open > 0 { // divide by the full rateSpan, or at first long polls would look like a burst of requests
 			list = append(list, intent.Sample{Labels: map[string]string{"code": "open"}, Value: roundSignificant(float64(all.Open) / rateSpan.Seconds())})
 		}
 		return list, ""

@@ -18,7 +18,7 @@ func (c *Collector) Understated(app string, state *topology.State, obs topology.
 		if read.App != app || !read.Measured() || read.Topic == intent.TopicSense {
 			continue
 		}
-		if missing, fails := c.failedRead(read); fails {
+		if missing, fails := c.holdForFailedRead(read); fails {
 			return missing, true
 		}
 
@@ -48,15 +48,15 @@ func (c *Collector) FailedScrape() (topology.Hold, bool) {
 		if read.Topic != intent.TopicMetric && read.Topic != intent.TopicRate {
 			continue
 		}
-		if missing, fails := c.failedRead(read); fails {
+		if missing, fails := c.holdForFailedRead(read); fails {
 			return missing, true
 		}
 	}
 	return topology.Hold{}, false
 }
 
-// failedRead reports whether a source of the read has failed and has no recent value, and returns a hold with the reason.
-func (c *Collector) failedRead(read intent.Read) (topology.Hold, bool) {
+// holdForFailedRead reports whether a source of the read has failed and has no recent value, and returns a hold with the reason.
+func (c *Collector) holdForFailedRead(read intent.Read) (topology.Hold, bool) {
 	for _, from := range c.sources[read] {
 		if r := c.readings[from]; r.at.Before(c.oldest) && r.failure != "" {
 			return topology.Hold{Kind: topology.HoldMissing, App: read.App, Why: fmt.Sprintf("the %s is missing: %s", read, r.failure)}, true
