@@ -24,9 +24,9 @@ import (
 
 // CacheConfig configures a Cache.
 type CacheConfig struct {
-	Path      string // of its file
+	Path      string // path of the file that stores the encrypted values
 	HostKey   []byte // the private key of the host's identity; the file's key is derived from it
-	MasksPath string // of the file with the fingerprints of values
+	MasksPath string // path of the file with the fingerprints by which secret values are masked in output
 	// HasOutput reports whether the host keeps output of an app.
 	HasOutput func(app string) bool
 	// Fetch asks the voters for values. It may return only some of them.
@@ -46,9 +46,9 @@ type Cache struct {
 	values  map[topology.SecretRef][]byte
 	lost    map[topology.SecretRef]bool
 	unsaved bool                            // the files differ from values or masks
-	byApp   map[string][]topology.SecretRef // wanted, by the apps that declare them
-	specs   map[string]intent.App           // of the apps in byApp
-	masks   map[string]*mask                // by app
+	byApp   map[string][]topology.SecretRef // the wanted secrets, grouped by the app that declares them
+	specs   map[string]intent.App           // declarations of the apps in byApp
+	masks   map[string]*mask                // masks that hide secret values in each app's output, by app
 	changed chan struct{}
 }
 
@@ -82,7 +82,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 			c.keep(v.SecretRef, value)
 		}
 	}
-	c.unsaved = len(c.values) < len(file.Values) // the host has had another key
+	c.unsaved = len(c.values) < len(file.Values) // rewrite the file if some values were encrypted with an earlier host key
 	return c, c.loadMasks()
 }
 
@@ -130,7 +130,7 @@ func (c *Cache) Get(name string, version int) ([]byte, error) {
 		switch {
 		case ref.Name != name || ref.Version != version:
 		case c.lost[ref]:
-			return nil, lostError(ref)
+			return nil, keyLostError(ref)
 		default:
 			return c.values[ref], nil
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// masksFile is the file with the masks, which hide secrets in output, of the apps that have copies or output on the host.
+// masksFile is the stored form of the masks that hide secret values in output. It has a mask for each app that has copies or
+// output on this host.
 type masksFile struct {
 	Apps map[string]storedMask `json:"apps"`
 }
@@ -64,21 +65,21 @@ func (c *Cache) updateMasks() {
 			m = newMask([]byte(rand.Text()), nil)
 		}
 		var current []fingerprint
-		declared := declaredText(c.specs[app])
+		declared := publicDeclarationText(c.specs[app])
 		for _, ref := range refs {
 			if value := c.values[ref]; !strings.Contains(declared, string(value)) {
 				current = append(current, fingerprints(m.salt, ref.Name, value)...)
 			}
 		}
-		if next := m.withCurrent(current); next != m {
+		if next := m.withCurrentFingerprints(current); next != m {
 			c.masks[app], c.unsaved = next, true
 		}
 	}
 }
 
-// declaredText returns the parts of an app's declaration that everyone who may read the app can see. A secret value that
+// publicDeclarationText returns the parts of an app's declaration that everyone who may read the app can see. A secret value that
 // occurs in them is not masked, because the mask would garble the output and reveal the value.
-func declaredText(app intent.App) string {
+func publicDeclarationText(app intent.App) string {
 	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir}, app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)))
 	for _, c := range app.Checks {
 		texts = append(texts, c.Command...)
@@ -86,7 +87,7 @@ func declaredText(app intent.App) string {
 	for _, v := range app.Volumes {
 		texts = append(texts, v.Path)
 	}
-	for i, text := range texts { // without the names of secrets
+	for i, text := range texts { // blank out placeholders, so that the names of secrets do not count as declared text
 		texts[i], _ = intent.Expand(text, func(string) (string, error) { return "\x00", nil })
 	}
 	return strings.Join(texts, "\x00")

@@ -18,7 +18,7 @@ const (
 
 // fingerprint recognises one line of a secret value without containing it. Output is masked line by line.
 type fingerprint struct {
-	Name   string `json:"name"` // of the secret
+	Name   string `json:"name"` // name of the secret that the line belongs to
 	Length int    `json:"length"`
 	Bucket byte   `json:"bucket"`
 	Sum    uint64 `json:"sum"`
@@ -27,8 +27,8 @@ type fingerprint struct {
 // mask hides the secret values of one app in its output, even after the host has dropped the values. It is immutable.
 type mask struct {
 	salt    []byte
-	lines   []fingerprint      // the oldest first
-	buckets [256][]fingerprint // the longest first, so that a value which begins with another is masked whole
+	lines   []fingerprint      // fingerprints of the lines to mask, oldest first
+	buckets [256][]fingerprint // indexed by bucketOf; longest first, so a value that starts with another is masked whole
 }
 
 func newMask(salt []byte, lines []fingerprint) *mask {
@@ -63,9 +63,9 @@ func fingerprints(salt []byte, name string, value []byte) (list []fingerprint) {
 	return list
 }
 
-// withCurrent returns a mask for the lines in current, and for the latest maxFormer other lines of m. It returns m
+// withCurrentFingerprints returns a mask for the lines in current, and for the latest maxFormer other lines of m. It returns m
 // itself if nothing changes.
-func (m *mask) withCurrent(current []fingerprint) *mask {
+func (m *mask) withCurrentFingerprints(current []fingerprint) *mask {
 	isCurrent := make(map[fingerprint]bool, len(current))
 	for _, f := range current {
 		isCurrent[f] = true

@@ -165,7 +165,7 @@ func webWith(id string) topology.HostAssignments {
 func TestRedact(t *testing.T) {
 	m := newMask([]byte("salt"), nil)
 	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
-		m = m.withCurrent(fingerprints(m.salt, name, []byte(value)))
+		m = m.withCurrentFingerprints(fingerprints(m.salt, name, []byte(value)))
 	}
 	got := m.redact("pid 12345: hunter2, hunter2-and-more\nkey: second line\nhunter2hunter2")
 	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n[secret pw][secret pw]"; got != want {

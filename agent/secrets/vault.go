@@ -64,7 +64,7 @@ func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, erro
 	v.sealing <- struct{}{}
 	defer func() { <-v.sealing }()
 	if len(v.keys.all()) == 0 {
-		_ = v.Fetch(ctx, topology.SecretsOf(state).Keys()) // new values need no old key
+		_ = v.Fetch(ctx, topology.SecretsOf(state).Keys()) // an error is harmless, because new values can use a new key
 	}
 	if len(v.keys.all()) == 0 {
 		if err := v.add(newKey()); err != nil {
@@ -135,18 +135,18 @@ func (v *Vault) Open(ctx context.Context, state *topology.State, name string, ve
 	}
 	value, err := findKey(v.keys.all(), stored.Key).open(name, version, stored.Sealed)
 	if err != nil {
-		return nil, lostError(topology.SecretRef{Name: name, Version: version})
+		return nil, keyLostError(topology.SecretRef{Name: name, Version: version})
 	}
 	return value, nil
 }
 
-// Equal reports whether a stored value of a secret is value.
+// Equal reports whether the stored, encrypted value of a secret decrypts to the given plain text.
 func (v *Vault) Equal(name string, stored topology.SecretValue, value []byte) bool {
 	plain, err := findKey(v.keys.all(), stored.Key).open(name, stored.Version, stored.Sealed)
 	return err == nil && subtle.ConstantTimeCompare(plain, value) == 1
 }
 
-// lostError explains a value that no voter can decrypt.
-func lostError(ref topology.SecretRef) error {
+// keyLostError explains a value that no voter can decrypt.
+func keyLostError(ref topology.SecretRef) error {
 	return fmt.Errorf("read secret %v: no voter has its key; restore a snapshot that has the keys, or run ganglion secret set %s", ref, ref.Name)
 }

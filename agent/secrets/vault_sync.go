@@ -130,9 +130,10 @@ func (v *Vault) Fetch(ctx context.Context, ids []string) error {
 // keysPurpose is the signing purpose of the proof in a request for wrapping keys.
 const keysPurpose = "secret keys"
 
-// Share answers the Fetch of another host, whose certificate has proved hostID. That host must have a server in this
-// host's Raft configuration. A server id from an earlier release names no host, so the caller must also prove that it
-// has the log, by signing with the CA's key from it.
+// Share returns the wrapping keys that another host requests through its Vault.Fetch. hostID comes from that host's
+// certificate. The host must have a server in this host's Raft configuration. Because a server ID from an earlier release
+// does not identify its host, the request must also be signed with the CA key, which proves that the sender has the Raft
+// log.
 func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys, error) {
 	listed := slices.ContainsFunc(v.otherServers(), func(p consensus.Peer) bool { return p.ID == req.Server })
 	if owner := consensus.HostOf(req.Server); !listed || owner != "" && owner != hostID ||
@@ -180,8 +181,9 @@ func (v *Vault) replicateKey(ctx context.Context, id string) error {
 	return api.Errorf(api.CodeNoLeader, "store the key of secrets on a majority of the voters: %v; nothing was changed; check that all voters run this release (ganglion peers), and try again", cause)
 }
 
-// deleteKeysOnceReplicated deletes the keys of a host that has no Raft server, once a voter confirms that it has all keys that the log
-// refers to. Without that check, a voter that has lost its log would delete the keys that the log's backup needs.
+// deleteKeysOnceReplicated deletes the wrapping keys of a host that has no Raft server. It first has a voter confirm that it
+// holds all keys that the log refers to. Otherwise a voter that has lost its log would delete keys that are needed to
+// restore the log from a backup.
 func (v *Vault) deleteKeysOnceReplicated(ctx context.Context) error {
 	if len(v.keys.all()) == 0 {
 		return nil
