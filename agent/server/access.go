@@ -136,7 +136,7 @@ func (s *accessControl) requireHost(r *http.Request, host, what string) (caller,
 
 // isForwardedByVoter reports whether a voter forwarded r for the named host.
 func (s *accessControl) isForwardedByVoter(r *http.Request, c caller, host string) bool {
-	if !c.forwardsFor(host) || hopsOf(r) != 1 {
+	if !c.forwardsFor(host) || forwardingHops(r) != 1 {
 		return false
 	}
 	p, ok := s.roster.PeerAt(c.peer.Host, r.RemoteAddr)

@@ -18,7 +18,7 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 	}
 	p, err := netip.ParsePrefix(declared)
 	if err != nil {
-		return nil // there is none
+		return nil // no ingress address is declared
 	}
 
 	addr := p.Addr()

@@ -14,15 +14,15 @@ import (
 
 // admittedRequest is the result of the checks that plan and apply share, for a request that passed them.
 type admittedRequest struct {
-	in intent.Intents // the checked intents, without the host blocks of others that the caller only repeats
+	in intent.Intents // the checked declarations, minus other owners' host blocks that the caller only repeats
 	// awaitData lists the apps into which the caller is about to copy data.
 	awaitData []string
 	// withBlocks is the state with its host blocks as they would be after the request.
 	withBlocks *topology.State
 	// waited is set if hosts had to be asked, so that earlier observations are stale.
 	waited bool
-	// forAdmins is set if the request has a part that only an administrator may apply. A read-only caller, who applies
-	// nothing, gets it as a warning.
+	// forAdmins is the refusal of a part of the request that only an administrator may apply, or nil. A read-only caller,
+	// who can only plan, gets it as a warning.
 	forAdmins error
 }
 
@@ -48,7 +48,7 @@ func (s *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyReq
 		return a, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}
 
-	a.awaitData, a.withBlocks = req.AwaitData, withHostBlocks(state, req, a.in)
+	a.awaitData, a.withBlocks = req.AwaitData, stateWithNewHostBlocks(state, req, a.in)
 	a.waited, err = s.view.checkMounts(r.Context(), state, a.withBlocks, a.in)
 	return a, err
 }
@@ -67,7 +67,7 @@ func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs to
 	w.LinkWarnings = api.LinkWarnings(a.in, state)
 	w.UpdateWarnings = append(planner.MemberWarnings(state, a.in), planner.GapWarnings(state, a.in)...)
 
-	if obs.Settled { // else some labels are not known yet
+	if obs.Settled { // until all hosts have reported, some labels are not known
 		w.UnknownLabels = api.UnknownLabels(a.in, obs)
 	}
 	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.in, state)...)
@@ -75,7 +75,7 @@ func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs to
 	return w, err
 }
 
-// warningLines returns the result of admission.warnings as the lines of a plan.
+// warningLines flattens the warnings of a response into text lines for a plan.
 func warningLines(w api.ApplyResponse) []string {
 	lines := slices.Concat(w.HostWarnings, w.EarlierData, w.UnknownLabels, w.BackupWarnings, w.LinkWarnings, w.UpdateWarnings)
 	for _, finding := range w.Warnings {

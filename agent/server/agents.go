@@ -90,7 +90,7 @@ func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error)
 func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 	errNotLeader := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", s.self.Name)
 	node := s.raft.Node()
-	if node == nil || hopsOf(r) > 0 {
+	if node == nil || forwardingHops(r) > 0 {
 		return nil, errNotLeader
 	}
 	st := node.Status()
@@ -156,7 +156,8 @@ func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 		Host: host, HostID: mesh.CertID(r.TLS.PeerCertificates[0]), After: after, Wait: mesh.ParseWait(r.URL.Query()),
 	})
 
-	// A host that sends its term reads null as "nothing has changed".
+	// If the host already has these assignments and has sent the current Raft term, answer with JSON null, which it reads as
+	// "nothing has changed".
 	if err == nil && assigned.Index > 0 && after == (mesh.Mark{Era: assigned.Era, Index: assigned.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
 		return (*topology.HostAssignments)(nil), nil
 	}

@@ -44,7 +44,7 @@ func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) 
 	if _, err := s.access.requireHost(r, req.Action.Host, "request a permit"); err != nil {
 		return nil, err
 	}
-	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") { // events name it as the requester
+	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") { // events show Why as the requester, so a worker must not name anything but a reflex
 		return nil, api.Errorf(api.CodeInvalid, "request a permit: want the reflex that asks for it")
 	}
 	if req.Key == "" || len(req.Key) > api.MaxLoanKey {

@@ -78,7 +78,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	put := topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune, Expect: map[string]uint64{}, At: time.Now().Unix(), Far: far}
 	put.Keep, put.AwaitData = req.Keep, req.AwaitData
-	if put.Secrets, err = s.secrets.sealValues(r, state, req, in); err != nil {
+	if put.Secrets, err = s.secrets.encryptChangedSecrets(r, state, req, in); err != nil {
 		return nil, err
 	} else if put.Secrets != nil {
 		in = put.Bound(state)
@@ -243,7 +243,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 	var uncompared []string
 	if what.Put != nil {
-		if what.Put.Secrets, uncompared, err = s.secrets.planValues(r, state, req, in); err != nil {
+		if what.Put.Secrets, uncompared, err = s.secrets.planSecretChanges(r, state, req, in); err != nil {
 			return nil, err
 		}
 	}
@@ -324,11 +324,11 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return intentsIn(r, state)
+	return intentsMatchingQuery(r, state)
 }
 
-// intentsIn returns the declarations that the query of r selects.
-func intentsIn(r *http.Request, state *topology.State) (any, error) {
+// intentsMatchingQuery returns the declarations that the query of r selects.
+func intentsMatchingQuery(r *http.Request, state *topology.State) (any, error) {
 	q := r.URL.Query()
 	name, version := q.Get("name"), q.Get("version")
 	if name == "" {

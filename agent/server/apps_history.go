@@ -64,7 +64,7 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	}
 
 	name := r.PathValue("app")
-	before, _ := state.App(name) // an app that is not there is refused below
+	before, _ := state.App(name) // the commit below refuses an unknown app
 	out := api.RollbackResponse{From: before.Version}
 	out.Revision, out.Changes, out.Versions = state.Revision(), []intent.Change{}, map[string]string{name: before.Version}
 	if req.To == "" {
@@ -89,7 +89,7 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	}
 
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
-	if rightsOf(r).Scoped() { // another version may be the earlier one by the commit
+	if rightsOf(r).Scoped() { // name the checked version, since the previous version may change before the commit
 		cmd.To = cmp.Or(req.To, before.Earlier())
 	}
 	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})

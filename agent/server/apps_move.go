@@ -30,7 +30,7 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkGroupCovered(r, state, "move", app); err != nil {
+	if err := checkRightsCoverGroup(r, state, "move", app); err != nil {
 		return nil, err
 	}
 	if _, ok := state.Host(req.Host); !ok {
@@ -94,7 +94,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 		return topology.CopyKey{App: app, N: *n}, nil
 	}
 
-	if state.Group(app) != nil { // all its copies move
+	if state.Group(app) != nil { // the whole group moves together, so any copy of the app will do
 		for _, p := range state.PlacementsOf(app) {
 			if !p.Surge {
 				return p.Key(), nil
@@ -113,7 +113,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 		}
 	}
 	if len(numbers) == 0 {
-		for _, h := range a.Homes { // copies that wait for a removed host
+		for _, h := range a.Homes { // no copy is placed, so consider those whose data is on a removed host
 			if !a.Spec.PerHost || state.Stranded(h) {
 				numbers[h.N] = true
 			}

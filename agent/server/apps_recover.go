@@ -73,10 +73,10 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 
 	// Find the copy to recover.
 	name := r.PathValue("app")
-	if err := checkGroupCovered(r, state, "recover", name); err != nil {
+	if err := checkRightsCoverGroup(r, state, "recover", name); err != nil {
 		return nil, err
 	}
-	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" { // any member stands for the group
+	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" { // a group is recovered as a whole, so pick a member that has a mirror
 		mirrored := groupCopyWithMirror(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
 		name, n = mirrored.App, &mirrored.N
 	}
@@ -104,7 +104,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 
 	// Choose the host, from fresh observations.
 	s.awaitDataHostStatus(r.Context(), state, key)
-	state, obs, err := s.view.observedState(r.Context()) // seconds may have passed
+	state, obs, err := s.view.observedState(r.Context()) // read the state again, because the wait may have taken seconds
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func backupContentWarnings(b api.Backup, into intent.App) (warnings []string) {
 	if b.Foreign {
 		warnings = append(warnings, "backup "+b.ID+" is of another mesh with the same name")
 	}
-	if b.Dump && len(into.Volumes) > 0 { // a load into a running cluster names no volumes
+	if b.Dump && len(into.Volumes) > 0 { // into has no volumes if the dump is loaded into running copies (loadDumpIntoPeers)
 		warnings = append(warnings, "backup "+b.ID+" is a dump, and is loaded into empty volumes; files beside the database stay with the former data")
 	}
 	saved := strings.Fields(string(b.Volumes))
@@ -256,7 +256,7 @@ func (s *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State
 	defer cancel()
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
-	const tick = 250 * time.Millisecond // also the time for a last report that is on its way
+	const tick = 250 * time.Millisecond // polling interval, and the allowance for a report that was sent before this call
 	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && sleep.For(ctx, tick); {
 		if s.view.reports.Of(home.Host, time.Now()).Age < time.Since(after) {
 			return
@@ -320,7 +320,7 @@ func (s *appsAPI) findBackups(r *http.Request, state *topology.State, key topolo
 		return nil, none, err
 	}
 	for _, t := range list.Targets {
-		if t.Error != "" { // it may have a newer backup
+		if t.Error != "" { // refuse, because the unreadable target may have a newer backup
 			return nil, none, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, backupTargetErrorText(r, t.Error))
 		}
 	}
@@ -345,7 +345,7 @@ func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKe
 	}
 
 	var saved topology.CopyKey
-	_ = saved.UnmarshalText([]byte(list[0].Copy)) // any other subject has no home
+	_ = saved.UnmarshalText([]byte(list[0].Copy)) // if this is not a copy's name, the lookups below simply find nothing
 	app, _ := state.App(saved.App)
 	home, _ := app.Home(saved.N)
 	if series, doubt := api.ChooseSeries(list, cmp.Or(state.DumpSeries(app), home.Lineage), want.At); len(series) > 0 {

@@ -56,7 +56,7 @@ func (s *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
-	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt}) // the next write fails too
+	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt}) // an error here shows again at the next write
 
 	read := s.apps.backups.PackFiles
 	if start.List {
@@ -72,11 +72,11 @@ func (s *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	} else if err != nil {
 		end.Error = "backup target " + b.Target + ": " + backupTargetErrorText(r, err.Error())
 	}
-	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // the client has gone
+	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // an error only means that the client has disconnected
 }
 
-// readBackupFilesStart reads the first frame of r. It also returns a key with the app in the path, for which the route
-// has checked the caller's rights.
+// readBackupFilesStart reads the first frame of the request body. It also returns a copy key for the app in the URL path,
+// which is the app that the caller's rights were checked for.
 func readBackupFilesStart(r *http.Request) (start api.BackupFilesStart, key topology.CopyKey, _ error) {
 	kind, first, err := api.ReadFrame(r.Body)
 	if err != nil || kind != api.FrameStart || json.Unmarshal(first, &start) != nil {

@@ -24,12 +24,12 @@ type volumeFilesAPI struct {
 
 // postCp forwards the streaming request of ganglion cp, and its response, to the host of the copy.
 func (s *volumeFilesAPI) postCp(w http.ResponseWriter, r *http.Request) {
-	s.relay(w, r, "reach the files of", "/v1/local/cp/", onlyCopy)
+	s.relay(w, r, "reach the files of", "/v1/local/cp/", requireSingleCopy)
 }
 
-// onlyCopy returns the single copy in the list if it has a host, or else the reason. It refuses a list of several
+// requireSingleCopy returns the single copy in the list if it has a host, or else the reason. It refuses a list of several
 // copies, because each has its own files.
-func onlyCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why string) {
+func requireSingleCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why string) {
 	switch {
 	case len(copies) == 0:
 		return c, "it has no such copy (ganglion status)"
@@ -65,7 +65,7 @@ func (s *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
-	_ = http.NewResponseController(w).Flush() // seen at the next write
+	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
 
 	end := api.CpEnd{Owners: start.Owners}
 	if start.Into && start.Fill != "" {
@@ -85,9 +85,9 @@ func (s *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		end.Error = err.Error()
 	}
-	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // the client has gone
+	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // an error only means that the client has disconnected
 	if start.Into {
-		_, _ = io.Copy(io.Discard, r.Body) // a client whose write fails may drop the answer unread
+		_, _ = io.Copy(io.Discard, r.Body) // read the rest of the upload, or the client's write fails and it may miss the answer
 	}
 }
 

@@ -73,7 +73,7 @@ func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("host")
 	m, known := mesh.ByName(s.cfg.Mesh.Pool.Members())[name]
 	switch {
-	case hopsOf(r) > 0:
+	case forwardingHops(r) > 0:
 		return api.Errorf(api.CodeRejected, "ask host %s: host %s has its address now", clip.Text(name), s.cfg.Mesh.Self.Name)
 	case !known:
 		return api.Errorf(api.CodeNotFound, "find host %q: gossip does not know it (ganglion hosts)", clip.Text(name))

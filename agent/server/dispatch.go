@@ -23,7 +23,8 @@ import (
 // the leader, and once more if leadership moved meanwhile.
 const maxHops = 3
 
-// The pause between two attempts to reach the leader: its minimum, and its length for each request that is waiting.
+// The pause between two attempts to reach the leader is leaderRetryPerRequest times the number of waiting requests, but at
+// least leaderRetry.
 const (
 	leaderRetry           = 100 * time.Millisecond
 	leaderRetryPerRequest = 2 * time.Millisecond
@@ -37,7 +38,7 @@ type dispatcher struct {
 	host   Host
 	log    *slog.Logger
 
-	waiting atomic.Int64 // requests in awaitLeader
+	waiting atomic.Int64 // number of requests that are waiting in awaitLeader
 }
 
 // onThisHost adapts a handler for requests that any agent answers by itself.
@@ -62,7 +63,7 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 			api.WriteError(w, err)
 			return
 		}
-		hops := hopsOf(r)
+		hops := forwardingHops(r)
 		ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 		defer cancel()
 		for {
@@ -81,8 +82,8 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 	}
 }
 
-// noLeaderError returns the error for a request that found no leader. gone, unless nil, is a Raft server's finding that
-// the quorum is lost, which a host without a Raft server cannot determine by itself.
+// noLeaderError returns the error for a request that found no leader. If gone is not nil, a Raft server has reported that
+// the quorum is lost, and the error says so. A host without a Raft server cannot find that out by itself.
 func (s *dispatcher) noLeaderError(gone *api.Quorum) error {
 	if gone != nil {
 		return gone.Refusal()
@@ -97,8 +98,8 @@ func (s *dispatcher) awaitLeader(ctx context.Context) bool {
 	return sleep.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
 }
 
-// tryLeader answers r and returns done if a leader can be reached now. Otherwise gone is set if a host that it asked
-// reports the quorum as lost.
+// tryLeader makes one attempt to have the leader handle r. done reports whether a response was written. If not, gone is set
+// if one of the hosts that were asked reports the quorum as lost.
 func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, gone *api.Quorum) {
 	if node := s.raft.Node(); node != nil && node.Status().Leader {
 		if node.State().Founding() {
@@ -122,7 +123,7 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 	defer cancel()
 	answered := func() {}
 	if isRepeatable(r) {
-		answered = s.raft.WhenElected(cancel) // before the addresses are chosen
+		answered = s.raft.WhenElected(cancel) // start watching before choosing the addresses, so that no election is missed
 		defer answered()
 	}
 
@@ -150,8 +151,8 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 	return false, gone
 }
 
-// hopsOf returns how often agents have forwarded r.
-func hopsOf(r *http.Request) int {
+// forwardingHops returns how often agents have forwarded r.
+func forwardingHops(r *http.Request) int {
 	c, err := callerOf(r)
 	if err != nil || !c.peer.IsHost() {
 		return 0
@@ -173,7 +174,7 @@ func (s *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte
 		return nil, err
 	}
 	resp, err := s.links.HTTP.RoundTrip(req.WithContext(ctx))
-	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // an answer, but no sign of a leader
+	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // the host answered without a leader, so leave the leader hint unchanged
 		return resp, nil
 	}
 	if err == nil && resp.StatusCode != http.StatusServiceUnavailable {
@@ -221,7 +222,7 @@ func newForwardedRequest(r *http.Request, body []byte, addr string, hops int) (*
 		return nil, err
 	}
 	req.Header.Set(api.HeaderHops, strconv.Itoa(hops))
-	forwardCaller(req, r, c)
+	setCallerHeaders(req, r, c)
 	if id := r.Header.Get(api.HeaderRequest); id != "" {
 		req.Header.Set(api.HeaderRequest, id)
 	}

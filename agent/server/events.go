@@ -222,7 +222,7 @@ func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Valu
 	if src.broken = opened && err != nil; !opened {
 		select {
 		case src.open <- false:
-		default: // already sent: the header came too late
+		default: // the header arrived after the timeout, and its callback has already sent false
 		}
 	}
 	close(src.events)
@@ -303,9 +303,9 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWri
 	}
 }
 
-// followHost passes each event line from one host to yield until the host leaves, and reconnects after each
-// interruption. It starts with the query q. It calls late for a query if q is nil, or if the host has sent no position
-// yet.
+// followHost passes each event line from one host to yield until the host leaves, and reconnects after each interruption.
+// The first request uses the query q. The callback late supplies the query if q is nil, or on a reconnect before the host
+// has sent a position to resume from.
 func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, late func() url.Values, yield func(line []byte) bool) {
 	var retry sleep.Backoff
 	for ctx.Err() == nil {

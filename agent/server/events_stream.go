@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// removedHostsTimeout is how long ganglion why searches the event stream while all hosts answer. The stream can then add
-// only the events of removed hosts.
+// removedHostsTimeout limits how long "ganglion why" searches the event stream if all current hosts answer. It is short,
+// because the stream can then add only the events of removed hosts.
 const removedHostsTimeout = 2 * time.Second
 
 // shouldReadStream reports whether to read the JetStream stream for the events of dead or removed hosts. An unhealthy

@@ -71,13 +71,13 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 		api.WriteError(w, err)
 		return
 	}
-	forwardCaller(req, r, who)
+	setCallerHeaders(req, r, who)
 
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		_, err := io.Copy(input, r.Body)
 		input.CloseWithError(err)
-		_, _ = io.Copy(io.Discard, r.Body) // see lingerFor
+		_, _ = io.Copy(io.Discard, r.Body) // keep reading, so that the client's writes do not fail before it has the whole answer
 	})
 	var linger time.Duration
 	defer func() {
@@ -96,7 +96,7 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 
 	w.Header().Set(api.HeaderHost, host)
 	w.WriteHeader(resp.StatusCode)
-	_ = http.NewResponseController(w).Flush() // a command may be silent for long
+	_ = http.NewResponseController(w).Flush() // send the headers now, because the command may print nothing for a long time
 	_, err = io.Copy(flushingWriter{w}, resp.Body)
 	if err == nil && resp.StatusCode == http.StatusOK && r.ProtoMajor == 1 && r.Context().Err() == nil {
 		linger = lingerFor
@@ -177,7 +177,7 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
 	out := &syncFrameWriter{w: flushingWriter{w}}
-	_ = http.NewResponseController(w).Flush() // seen at the next write
+	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
 	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
 		return s.copies.Attach(ctx, id, c, copies.Override{Env: start.Env, User: start.User})
 	}))

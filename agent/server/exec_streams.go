@@ -30,7 +30,7 @@ func (f *syncFrameWriter) write(kind byte, data []byte) error {
 func (f *syncFrameWriter) writeJSON(kind byte, v any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_ = api.WriteJSONFrame(f.w, kind, v) // the client has gone
+	_ = api.WriteJSONFrame(f.w, kind, v) // an error only means that the client has disconnected
 }
 
 // commandStreams holds both ends of a command's standard streams.
@@ -74,7 +74,7 @@ func (s *commandStreams) resize(size api.ExecSize) {
 func (s *commandStreams) closeCommandEnds() {
 	for _, f := range s.commandEnds {
 		if f != nil {
-			f.Close() // a terminal is closed more than once
+			f.Close() // with a terminal all three are the same file; closing it again is harmless
 		}
 	}
 }
@@ -87,8 +87,8 @@ func (s *commandStreams) closeAgentEnds() {
 	}
 }
 
-// runAttached runs a command with its standard streams connected to a request's frames. Before it returns, it calls
-// endInput and waits for its reads of in to fail.
+// runAttached runs a command with its standard streams connected to a request's frames. When the command has ended, it calls
+// endInput, which must make reads of the input fail, and waits for its reading goroutines.
 func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInput func(), out *syncFrameWriter, run func(context.Context, workload.Command) (workload.Exit, error)) api.ExecEnd {
 	std, err := openStreams(start)
 	if err != nil {
@@ -112,7 +112,7 @@ func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInpu
 	std.closeCommandEnds()
 	close(over)
 	endInput()
-	_ = std.in.SetWriteDeadline(time.Now()) // the remaining input has no reader
+	_ = std.in.SetWriteDeadline(time.Now()) // abort a blocked write to stdin, since the command has ended
 	reading.Wait()
 	gone()
 	std.closeAgentEnds()
@@ -139,7 +139,7 @@ func (s *commandStreams) feedInput(in io.Reader, gone func()) {
 		switch kind {
 		case api.FrameStdin:
 			if len(data) > 0 {
-				_, _ = s.in.Write(data) // a command need not read
+				_, _ = s.in.Write(data) // ignore errors, because a command may close its input
 			} else if s.terminal == "" {
 				s.in.Close()
 			}

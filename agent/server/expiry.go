@@ -10,8 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// expiryWarning is how long before a certificate or a token expires the mesh warns about it. For a short validity
-// period, the warning covers only 1/lifeShare of it. A certificate is renewed twice as early.
+// expiryWarning is how long before a certificate or token expires the mesh warns about it. For a short-lived one, the
+// warning begins only in the last 1/lifeShare of its validity. The renewal of a certificate begins twice as long before its
+// expiry.
 const (
 	expiryWarning = 7 * 24 * time.Hour
 	lifeShare     = 6

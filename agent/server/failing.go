@@ -41,7 +41,7 @@ func (all appStatuses) addIngressReports(state *topology.State, obs topology.Obs
 			}
 		}
 		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(all); i++ {
-			all[i].Served = true // an agent of an earlier release reports only failures
+			all[i].Served = true // assume that the app was served: an agent of an earlier release reports only failures
 		}
 	}
 }
@@ -62,7 +62,7 @@ func addFailingAppReport(st *topology.AppStatus, host string, f api.FailingRepor
 }
 
 func (all appStatuses) addOutlier(copyID, host string) {
-	id, _ := workload.ParseCopyID(copyID) // an invalid one names no app
+	id, _ := workload.ParseCopyID(copyID) // an invalid ID matches no app below
 	st := all.find(id.App)
 	if st == nil {
 		return

@@ -70,14 +70,14 @@ func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 func (s *freezeAPI) getLocalFreeze(r *http.Request, _ []byte) (any, error) {
 	v := s.freeze.View()
 	out := api.FreezeState{Host: s.self.Name, Frozen: visibleFreeze(r, frozenView(v)), By: v.By, Thawed: v.Thawed}
-	if !rightsOf(r).Scoped() { // records name apps
+	if !rightsOf(r).Scoped() { // the records name other apps, so hide them from callers limited to some apps
 		out.Records = s.freeze.Records()
 	}
 	return out, nil
 }
 
-// postThaw commits a thaw. It ends all freezes that this leader knows, and those in the records that the request brings
-// from the host that the client asked.
+// postThaw commits a thaw, which ends all freezes that this leader knows. It first merges the freeze records in the request,
+// which come from the host that the client contacted, so that those end too.
 func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	var req api.ThawRequest
 	if err := Decode(body, &req); err != nil {

@@ -29,8 +29,8 @@ func (s *hostsAPI) deleteHostBlock(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeHost, Name: name}}}, err
 }
 
-// withHostBlocks returns state with its host blocks as they would be after the request.
-func withHostBlocks(state *topology.State, req api.ApplyRequest, in intent.Intents) *topology.State {
+// stateWithNewHostBlocks returns state with its host blocks as they would be after the request.
+func stateWithNewHostBlocks(state *topology.State, req api.ApplyRequest, in intent.Intents) *topology.State {
 	return topology.WithHostBlocks(state, topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune})
 }
 

@@ -80,7 +80,7 @@ func (s *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 		}
 		if maintenance.Open() && maintenance.Host == h.Name {
 			if line.Maintenance = &maintenance; rightsOf(r).Scoped() {
-				maintenance.Why = "" // it may name other apps
+				maintenance.Why = "" // hide the reason, which may name apps outside the caller's rights
 			}
 		}
 		if r.URL.Query().Get("data") == "true" {
@@ -108,7 +108,7 @@ func (s *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *ap
 // The values of api.Host.Status other than the member statuses of gossip.
 const (
 	statusSuspect = "suspect" // gossip sees the host alive, but it does not report to the leader
-	statusJoining = "joining" // see topology.HostObs.Joining
+	statusJoining = "joining" // the host has just enrolled, and is not yet in gossip or has not yet reported
 )
 
 func hostStatus(m gossip.Member, o topology.HostObs) string {
@@ -176,7 +176,7 @@ func (s *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip
 	if m.Status == gossip.StatusFailed && line.Reporting {
 		note(health.HostNetwork, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
 	}
-	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an earlier release
+	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an agent of an earlier release sends its notes without a kind
 		line.Notes = append(line.Notes, mesh.NotesOf(health.HostFault, r.Notes...)...)
 	}
 	return line

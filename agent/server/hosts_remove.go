@@ -46,7 +46,7 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	// A host that answers is emptied first. A silent one is removed only by force.
 	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
 	rm := topology.RemoveHost{Name: name, ID: h.ID}
-	if s.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // a worker could refuse to be emptied
+	if s.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // with force, do not wait for a worker: it is untrusted and could stall its removal
 		rm.Drained = true
 		out.Waiting, err = s.emptyHost(r, state, h, req.Force, &out)
 	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
@@ -181,7 +181,7 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
 	if node := s.raft.Node(); node != nil {
 		addExposedSecrets(&out, node.State())
-		out.Tokens = tokensMadeOn(node.State(), rm.Name, time.Now())
+		out.Tokens = tokensCreatedOnHost(node.State(), rm.Name, time.Now())
 	}
 	c, _ := callerOf(r) // the route has refused an unknown caller
 	if id, ok := c.token(); ok {
@@ -236,7 +236,7 @@ func describePastRemoval(state *topology.State, name string) (any, error) {
 	}
 	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
 	addExposedSecrets(&out, state)
-	out.Tokens = tokensMadeOn(state, name, time.Now())
+	out.Tokens = tokensCreatedOnHost(state, name, time.Now())
 	out.Proved, out.Unproved = mesh.Proofs(r)
 	return out, nil
 }

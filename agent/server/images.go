@@ -28,7 +28,7 @@ type imagesAPI struct {
 }
 
 func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := stateAfterReports(r.Context(), s.raft, s.leader)
+	state, obs, err := stateOnceHostsReported(r.Context(), s.raft, s.leader)
 	if err != nil {
 		return nil, err
 	}
@@ -38,8 +38,8 @@ func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 // reportWait is how long a new leader waits for the first reports of its hosts.
 const reportWait = 2500 * time.Millisecond
 
-// stateAfterReports returns the state and the observations, once all live hosts have reported or reportWait has passed.
-func stateAfterReports(ctx context.Context, raft *mesh.RaftSlot, leader Leader) (*topology.State, topology.Observations, error) {
+// stateOnceHostsReported returns the state and the observations, once all live hosts have reported or reportWait has passed.
+func stateOnceHostsReported(ctx context.Context, raft *mesh.RaftSlot, leader Leader) (*topology.State, topology.Observations, error) {
 	for begun := time.Now(); ; sleep.For(ctx, 100*time.Millisecond) {
 		state, err := raft.Settled(ctx)
 		if err != nil {

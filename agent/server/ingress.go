@@ -20,8 +20,8 @@ func (s *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// permitRoutes refuses certain new routes to an operator who is limited to some apps: those that would take requests
-// from another app, and those that would present the certificate in a secret.
+// permitRoutes checks the new ingress routes of an app, for an operator who is limited to some apps. It refuses a route that
+// would take requests from another app, or that would serve a certificate stored in a secret.
 func permitRoutes(op api.Operator, state *topology.State, app intent.App) error {
 	for _, r := range app.Routes {
 		named := topology.RoutesNamed(state, r.Name)

@@ -42,7 +42,7 @@ func (s *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 	if _, err := commit(r, s.raft, topology.Command{RotateGossip: &topology.RotateGossip{Key: key}}); err != nil {
 		return nil, err
 	}
-	if node := s.raft.Node(); node != nil { // not a linearizable read, whose failure would make the caller repeat the rotation
+	if node := s.raft.Node(); node != nil { // read the local state: if a linearizable read failed, the caller would rotate again
 		state = node.State()
 	}
 	return keys.Status(state, s.pool.Members(), s.reports, time.Now()), nil

@@ -33,7 +33,7 @@ type leaderlessAPI struct {
 type staleHandler func(r *http.Request, state *topology.State) (any, error)
 
 // atLeaderOrStale returns a handler that serves a read at the leader. If there is no leader and the caller allows stale
-// data, stale answers instead.
+// data, the given staleHandler answers instead.
 func (s *leaderlessAPI) atLeaderOrStale(atLeader handler, stale staleHandler) http.HandlerFunc {
 	strict := s.dispatcher.atLeader(atLeader)
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +42,7 @@ func (s *leaderlessAPI) atLeaderOrStale(atLeader handler, stale staleHandler) ht
 			s.answerStale(w, r, stale)
 		case mode != api.StaleAllowed:
 			strict(w, r)
-		case hopsOf(r) > 0 && !s.router.QuorumGone(): // the forwarder waits for the election
+		case forwardingHops(r) > 0 && !s.router.QuorumGone(): // during an election, the host that forwarded the request does the waiting
 			strict(w, r)
 		case !s.tryAnswerAtLeader(w, r, atLeader):
 			s.answerStale(w, r, stale)
@@ -56,7 +56,7 @@ func (s *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request
 	ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 	defer cancel()
 	for !s.router.QuorumGone() {
-		if done, _ := s.dispatcher.tryLeader(w, r, nil, hopsOf(r), h); done {
+		if done, _ := s.dispatcher.tryLeader(w, r, nil, forwardingHops(r), h); done {
 			return true
 		}
 		if !s.dispatcher.awaitLeader(ctx) {
@@ -69,7 +69,7 @@ func (s *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request
 // answerStale answers r without a leader. A host that has no state first tries to have a Raft server answer.
 func (s *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h staleHandler) {
 	state := s.router.KnownState()
-	if state.MeshID() == "" && hopsOf(r) == 0 && s.relayToRaftServer(w, r) {
+	if state.MeshID() == "" && forwardingHops(r) == 0 && s.relayToRaftServer(w, r) {
 		return
 	}
 
@@ -113,7 +113,7 @@ func (s *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app
 			answers[m.Name] = dropCopiesNotPlacedOn(state, m.Name, answer)
 		}
 	}
-	return staleStatuses(state, answers, time.Now())
+	return leaderlessAppStatuses(state, answers, time.Now())
 }
 
 func (s *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, error) {
@@ -133,7 +133,7 @@ func (s *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, 
 }
 
 func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, error) {
-	hosts := staleHosts(state, s.pool.Members(), s.router.Servers())
+	hosts := leaderlessHostList(state, s.pool.Members(), s.router.Servers())
 	running := map[string]int{}
 	if state.MeshID() == "" {
 		for _, st := range s.statuses(r.Context(), state, "") {
@@ -175,7 +175,7 @@ func (s *leaderlessAPI) getIntents(r *http.Request, state *topology.State) (any,
 	if state.MeshID() == "" {
 		return nil, s.noStateError("read declarations")
 	}
-	return intentsIn(r, state)
+	return intentsMatchingQuery(r, state)
 }
 
 // getSnapshot returns a snapshot of this host's state, without a leader. The observations in it say only which hosts

@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// staleStatuses builds the status of apps without a leader. It merges a state, which may be out of date or empty, with
+// leaderlessAppStatuses builds the status of apps without a leader. It merges a state, which may be out of date or empty, with
 // the local status of each host that answered. It omits the reasons that predict what a leader will do.
-func staleStatuses(state *topology.State, answers map[string][]topology.AppStatus, now time.Time) []topology.AppStatus {
+func leaderlessAppStatuses(state *topology.State, answers map[string][]topology.AppStatus, now time.Time) []topology.AppStatus {
 	obs := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: now}
 	for host := range answers {
 		obs.Hosts[host] = topology.HostObs{Alive: true, Reported: true}
@@ -48,7 +48,7 @@ func staleStatuses(state *topology.State, answers map[string][]topology.AppStatu
 			}
 			for _, c := range local.Copies {
 				c.Host = host
-				putCopy(apps[local.App], c)
+				upsertCopyStatus(apps[local.App], c)
 			}
 		}
 	}
@@ -56,13 +56,13 @@ func staleStatuses(state *topology.State, answers map[string][]topology.AppStatu
 	out := make([]topology.AppStatus, 0, len(apps))
 	for _, name := range slices.Sorted(maps.Keys(apps)) {
 		_, declared := state.App(name)
-		out = append(out, summarizeStale(*apps[name], declared))
+		out = append(out, summarizeLeaderlessStatus(*apps[name], declared))
 	}
 	return out
 }
 
-// putCopy replaces a copy in st by the status that its host reports, or adds the copy if st lacks it.
-func putCopy(st *topology.AppStatus, c topology.CopyStatus) {
+// upsertCopyStatus replaces a copy in st by the status that its host reports, or adds the copy if st lacks it.
+func upsertCopyStatus(st *topology.AppStatus, c topology.CopyStatus) {
 	i := slices.IndexFunc(st.Copies, func(p topology.CopyStatus) bool { return p.ID == c.ID && (p.Host == c.Host || p.Host == "") })
 	if i < 0 {
 		st.Copies = append(st.Copies, c)
@@ -72,11 +72,11 @@ func putCopy(st *topology.AppStatus, c topology.CopyStatus) {
 	st.Copies[i] = c
 }
 
-// summarizeStale counts the ready copies of an app and sets the app's state. An app that is not known to be declared is
+// summarizeLeaderlessStatus counts the ready copies of an app and sets the app's state. An app that is not known to be declared is
 // never steady, because copies may be missing.
-func summarizeStale(st topology.AppStatus, declared bool) topology.AppStatus {
+func summarizeLeaderlessStatus(st topology.AppStatus, declared bool) topology.AppStatus {
 	slices.SortStableFunc(st.Copies, func(a, b topology.CopyStatus) int {
-		return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) // by number
+		return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) // shorter IDs first, so that copies sort by number
 	})
 
 	st.Stale, st.Ready = true, 0
@@ -106,9 +106,9 @@ func summarizeStale(st topology.AppStatus, declared bool) topology.AppStatus {
 	return st
 }
 
-// staleHosts lists the hosts without a leader: those of the roster, and the other gossip members that the state does not
-// show as removed.
-func staleHosts(state *topology.State, members []gossip.Member, servers []api.Peer) []api.Host {
+// leaderlessHostList builds the list of hosts while there is no leader. It has the hosts in the last known state, and any other
+// gossip members that the state does not show as removed.
+func leaderlessHostList(state *topology.State, members []gossip.Member, servers []api.Peer) []api.Host {
 	lines := map[string]api.Host{}
 	add := func(name string, m gossip.Member, drain topology.Drain) {
 		lines[name] = api.Host{

@@ -37,9 +37,9 @@ func (l *lineWriter) put(line []byte) bool {
 	return l.rc.Flush() == nil
 }
 
-// flushAndGoLive flushes the buffered past output, and makes put flush each later line. It returns false if the client has
+// flushAndStopBuffering flushes the buffered past output, and makes put flush each later line. It returns false if the client has
 // disconnected.
-func (l *lineWriter) flushAndGoLive() bool {
+func (l *lineWriter) flushAndStopBuffering() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.replay = false

@@ -26,8 +26,9 @@ type liveProgramsAPI struct {
 	runner *programs.Runner
 }
 
-// mayAccessLiveProgram reports whether the caller may access the live program of a set. The caller's rights must cover all
-// intents of the set. They must also include the program's own rights, because its input shows all that those cover.
+// mayAccessLiveProgram reports whether the caller may access the live program of a set of apps. The caller's rights must
+// cover all declarations of the set. They must also include the program's own rights, because the program's input reveals
+// everything that it may read.
 func mayAccessLiveProgram(r *http.Request, state *topology.State, set string) bool {
 	has := rightsOf(r)
 	if !has.Scoped() {
@@ -75,7 +76,7 @@ func (s *liveProgramsAPI) status(state *topology.State, p topology.Program) api.
 	}
 
 	if t, ok := state.Token(p.Token); ok && t.OfOperator() {
-		st.Expires = timeOf(t.Terms.Expires)
+		st.Expires = timeFromUnixMilli(t.Terms.Expires)
 	}
 	if progress.Last != nil {
 		st.Reads = progress.Last.Output.Reads

@@ -114,7 +114,7 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 		cs := s.localCopyStatus(c)
 		spec := specs[c.ID.App].Spec
 		cs.Done = (spec.Restart.On != "" || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
-		if cs.Done && spec.Restart.On == "" { // the mesh stops a job after its run
+		if cs.Done && spec.Restart.On == "" { // a job is always stopped after its run, so that needs no explanation
 			cs.Why = ""
 		}
 		if st.Copies = append(st.Copies, cs); cs.Done {
@@ -180,8 +180,9 @@ func (s *localAPI) postLocalAppVerb(r *http.Request, _ []byte) (any, error) {
 // localStartTimeout is how long a start without a leader waits for a copy to run.
 const localStartTimeout = 5 * time.Second
 
-// awaitCopyStart waits until one of the copies in before runs, and then returns "". After localStartTimeout it returns their
-// reasons for not running. It also returns "" if a copy has no reason, and so is only slow.
+// awaitCopyStart waits until one of the given copies runs, and then returns "". before holds their reports from before the
+// start. After localStartTimeout it returns their reasons for not running, or "" if some copy gives no reason and so is
+// merely slow.
 func (s *localAPI) awaitCopyStart(ctx context.Context, before []copies.CopyReport) (why string) {
 	ctx, cancel := context.WithTimeout(ctx, localStartTimeout)
 	defer cancel()

@@ -69,7 +69,8 @@ func logOptions(q url.Values) (opt output.ReadOptions, err error) {
 	return opt, cmp.Or(parseLogCursor(q, "from", &opt.From), parseLogCursor(q, "after", &opt.From), parseLogCursor(q, "until", opt.Until))
 }
 
-// parseLogCursor reads the position in the query parameter key into to, if the parameter is given.
+// parseLogCursor parses the log position in the named query parameter and stores it in *to. It does nothing if the parameter
+// is absent.
 func parseLogCursor(q url.Values, key string, to *output.Cursor) error {
 	if at := q.Get(key); at != "" {
 		if _, err := fmt.Sscanf(at, logCursorFormat, &to.Stdout, &to.Stderr); err != nil || to.Stdout < 0 || to.Stderr < 0 {
@@ -114,7 +115,7 @@ func (s *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 // readOutput passes the output of a local copy to yield, until that returns false.
 func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt output.ReadOptions, yield func(api.LogChunk) bool) error {
 	if s.outputs == nil {
-		return nil // this driver keeps none
+		return nil // this host's driver stores no output
 	}
 	var gaps output.Gaps
 	err := s.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
@@ -159,7 +160,7 @@ func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	past := s.pastLogs(r, places)
 	out.replay = true
 	next, connected := past.write(r.Context(), out)
-	if out.flushAndGoLive() && past.follow && connected {
+	if out.flushAndStopBuffering() && past.follow && connected {
 		s.followLogs(r, copies, cursor, next, out)
 	}
 }
@@ -167,7 +168,7 @@ func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 // logSourcesOf returns the pairs of copy and host whose past output a request wants.
 func (s *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
 	app := r.PathValue("app")
-	n, _ := copyNumber(r) // it was checked
+	n, _ := copyNumber(r) // locateCopies has already validated the copy number
 	places := s.withFormerLogHosts(r.Context(), app, n, copies)
 	if n != nil && len(places) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
@@ -218,7 +219,7 @@ func copyHostKey(c topology.CopyStatus) string { return c.ID + " " + c.Host }
 // followCopy forwards a copy's output from one host while that host is in the mesh. It reconnects after each interruption.
 func (s *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lineWriter) {
 	var retry sleep.Backoff
-	broken := false // the client was notified of the break
+	broken := false // true once the client has been notified of the current interruption
 	for {
 		m, ok := gossip.Find(s.pool.Members(), c.Host)
 		err := errors.New("read output: gossip does not know host " + c.Host)

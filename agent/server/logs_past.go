@@ -26,13 +26,13 @@ type pastLogs struct {
 
 // logSource delivers the past output of one copy on one host. Few of its chunks are in memory at any time.
 type logSource struct {
-	copy   topology.CopyStatus // its id and host
+	copy   topology.CopyStatus // identifies the source by the copy's ID and Host
 	read   func(ctx context.Context, yield func(api.LogChunk) bool) error
 	chunks chan api.LogChunk
 }
 
 func newPastLogs(q url.Values) *pastLogs {
-	tail, _ := strconv.Atoi(q.Get("tail")) // it was checked
+	tail, _ := strconv.Atoi(q.Get("tail")) // logOptions has already validated the parameter
 	return &pastLogs{tail: tail, follow: q.Get("follow") == "true", needsTimestamps: q.Has("since") || q.Has("version")}
 }
 
@@ -60,7 +60,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 			if m.Status == gossip.StatusFailed {
 				timeout = failedHostTimeout
 			}
-			late := time.AfterFunc(timeout, cancel) // the merge waits for every host's first chunk
+			late := time.AfterFunc(timeout, cancel) // limit the wait, because the merge needs the first chunk from every host
 			return streamOutput(ctx, s.links.To(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
@@ -171,7 +171,7 @@ func (p *pastLogs) merge(next map[string]string, yield func(api.LogChunk) bool) 
 
 	for len(heads) > 0 {
 		var first *logSource
-		for _, src := range p.sources { // in the order of the copies, where times are equal
+		for _, src := range p.sources { // iterate over the slice, so that equal times keep the order of the copies
 			if c, ok := heads[src]; ok && (first == nil || c.Time.Before(heads[first].Time)) {
 				first = src
 			}

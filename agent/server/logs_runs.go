@@ -73,7 +73,7 @@ func (s *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 // storedCopies lists the copies of an app whose output this host has.
 func (s *outputAPI) storedCopies(app string) []workload.CopyID {
 	if s.outputs == nil {
-		return nil // this driver keeps none
+		return nil // this host's driver stores no output
 	}
 	return s.outputs.Copies(app)
 }
@@ -101,7 +101,7 @@ func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	asking.Go(func() {
 		ctx, cancel := context.WithTimeout(r.Context(), askHostsTimeout)
 		defer cancel()
-		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // without it, the lists of the hosts stand
+		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // on an error, only the runs that the hosts report are listed
 	})
 	list, missing := s.runsOf(r.Context(), q)
 	asking.Wait()
@@ -147,7 +147,7 @@ func withRecordedJobRun(list []api.Run, st topology.AppStatus) []api.Run {
 			Began: last.Began.UTC(), Ended: last.Ended.UTC(), Exit: exit, From: nothing, Until: nothing,
 		}))
 	}
-	if r := &list[i]; r.Exit == "" && st.Began.IsZero() { // otherwise it may be the run that is under way
+	if r := &list[i]; r.Exit == "" && st.Began.IsZero() { // fill in a missing end only if no run is in progress, since r could be that run
 		r.Exit, r.Ended = exit, last.Ended.UTC()
 	}
 	return list
@@ -167,8 +167,8 @@ func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	return newestFirst(all), missing
 }
 
-// withFormerLogHosts adds to copies the other pairs of copy and host that have output of the app, or of its copy n: hosts
-// that a copy has left, and copies that no longer exist.
+// withFormerLogHosts extends the list of an app's current copies with the other places that still have its output: hosts
+// that a copy has left, and copies that no longer exist. If n is not nil, it adds only those of copy n.
 func (s *outputAPI) withFormerLogHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
 	runs, _ := s.runsOf(ctx, runsQuery{app: app, copy: n, last: 1})
 	known := map[string]bool{}

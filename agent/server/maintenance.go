@@ -55,7 +55,7 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 
 	obs.Voters = s.leader.Voters()
 	plan, refused := planner.PlanMaintenance(state, obs, begin)
-	repeated := !req.DryRun && state.Accepted(r.Header.Get(api.HeaderRequest)) // commit returns the first result
+	repeated := !req.DryRun && state.Accepted(r.Header.Get(api.HeaderRequest)) // a retry of an accepted request; commit then returns the original result
 	if refused != nil && !repeated {
 		return nil, mesh.Rejection(refused)
 	}

@@ -29,7 +29,7 @@ type meshAPI struct {
 	view   *leaderView
 	log    *slog.Logger
 
-	certLife time.Duration // see Config.CertificateLife
+	certLife time.Duration // validity period of the certificates of hosts that renew them
 	secrets  *secretsAPI
 	backups  *backups.Keeper
 }
@@ -60,11 +60,11 @@ func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 		m.Live = append(m.Live, st)
 	}
 	if d := s.leader.Decision(); d != nil {
-		m.Held, m.GateShut, m.Balance = whyFailoverHeld(*d), d.GateShut, d.Balance
+		m.Held, m.GateShut, m.Balance = whyFailoverBlocked(*d), d.GateShut, d.Balance
 	}
 
 	if m.Addresses = s.leader.Addresses(state); rightsOf(r).Scoped() {
-		m.Balance = "" // it names the copy that moves
+		m.Balance = "" // hide the text, which may name a copy of another operator's app
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
 		m.BackupChores, m.Notifies = s.backups.Chores(), notifyStatuses(state)
@@ -92,8 +92,8 @@ func (s *meshAPI) getPeers(r *http.Request, _ []byte) (any, error) {
 	return s.view.raftServers(), nil
 }
 
-// whyFailoverHeld explains why the copies of lost hosts are not moved, or would not be. It returns "" if nothing prevents that.
-func whyFailoverHeld(d planner.Decision) string {
+// whyFailoverBlocked explains why the copies of lost hosts are not moved, or would not be. It returns "" if nothing prevents that.
+func whyFailoverBlocked(d planner.Decision) string {
 	switch {
 	case d.OpensIn > 0:
 		why := cmp.Or(d.Held, "too many hosts looked unhealthy a moment ago: lost hosts would keep their copies")

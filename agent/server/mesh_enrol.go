@@ -26,7 +26,7 @@ func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	stored, err := presentedToken(state, req, time.Now())
+	stored, err := verifyPresentedToken(state, req, time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ func hasUnreportedMountPaths(obs topology.Observations, paths []string) bool {
 // checkMountsAllowed returns an error if an app has mounts that no host allows. The error's advice for each host covers all
 // such apps.
 func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
-	const most = 5 // hosts that the error names
+	const most = 5 // maximum number of hosts that the error names
 	hosts := slices.Sorted(maps.Keys(obs.Hosts))
 	var refused, causes []string
 	mounts := map[string]intent.Mount{}

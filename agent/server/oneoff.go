@@ -73,7 +73,7 @@ func (s *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
 	out := &syncFrameWriter{w: flushingWriter{w}}
-	_ = http.NewResponseController(w).Flush() // seen at the next write
+	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
 
 	o := copies.OneOff{ID: id, App: r.PathValue("app"), Env: start.Env, User: start.User, Entrypoint: start.Entrypoint}
 	o.Begins = func(owner workload.CopyID) {
@@ -86,7 +86,7 @@ func (s *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
 		}))
 	}
-	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // the client has gone
+	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // a write error only means that the client has disconnected
 
 	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
 		return s.copies.RunOneOff(ctx, o, c)

@@ -48,10 +48,10 @@ func operatorOfToken(state *topology.State, id string, now time.Time) (api.Opera
 	case !ok || !t.OfOperator():
 		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator: token %s was revoked or has expired; get a new token and run ganglion login", clip.Text(id))
 	case t.Expired(now):
-		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login", t.Terms.Operator, id, timeOf(t.Terms.Expires).Format(time.RFC3339))
+		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login", t.Terms.Operator, id, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
 	}
 	op := api.OperatorOf(state, t)
-	op.Expires = timeOf(t.Terms.Expires)
+	op.Expires = timeFromUnixMilli(t.Terms.Expires)
 	return op, nil
 }
 
@@ -100,8 +100,8 @@ func (o *operatorAuth) awaitTokenInvalid(ctx context.Context, id string) {
 	}
 }
 
-// lookUp asks the leader for the operator of a token; query is that of getOperator. Without a leader, a voter authorizes
-// read requests from its own state, because events and logs matter most then.
+// lookUp asks the leader for the operator that a token belongs to; query holds the URL parameters for getOperator. Without a
+// leader, a voter authorizes read requests from its own state, because events and logs matter most then.
 func (o *operatorAuth) lookUp(ctx context.Context, id string, need routeRight, query url.Values) (op api.Operator, err error) {
 	node := o.raft.Node()
 	stale := node != nil && need.tokenAccess() == topology.CanRead && mesh.InQuorum(node.Status()) && node.State().MeshID() != ""
@@ -125,13 +125,14 @@ func (o *operatorAuth) lookUp(ctx context.Context, id string, need routeRight, q
 
 func isLeader(node *consensus.Node) bool { return node != nil && node.Status().Leader }
 
-// serve runs h if the caller's token grants the right need. It cancels the request if the token becomes invalid meanwhile.
+// serve runs h if the caller's token grants the right that the route requires. It cancels the request if the token becomes
+// invalid meanwhile.
 func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, need routeRight, h http.HandlerFunc) {
 	id, _ := c.token()
 	op, err := o.lookUp(r.Context(), id, need, nil)
 	if err == nil && !need.grantedBy(op.Rights, appInPath(r)) {
 		err = api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; %s", describeRequest(r), op.Name, op.Rights, uncoveredAppClause(op), need.remedy())
-		if need.tokenAccess() == "" { // the operator's rights are not the cause
+		if need.tokenAccess() == "" { // no token is allowed on this route, whatever its rights
 			err = api.Errorf(api.CodeDenied, "%s: operator %s is logged in with a token; %s", describeRequest(r), op.Name, need.remedy())
 		}
 	}

@@ -13,8 +13,8 @@ import (
 const (
 	// maxUnpaced is how many answers are sent without pacing, both in a burst and per second.
 	maxUnpaced = 100
-	// Each further answer waits while more than maxBacklog goroutines wait for a processor. It checks every
-	// backlogCheckInterval, at most maxBacklogChecks times.
+	// An answer beyond the maxUnpaced limit is delayed while more than maxBacklog goroutines wait for a CPU. The backlog is
+	// checked every backlogCheckInterval, at most maxBacklogChecks times.
 	maxBacklog           = 16
 	maxBacklogChecks     = 10
 	backlogCheckInterval = time.Millisecond
@@ -23,9 +23,9 @@ const (
 // responsePacer spreads out the answers to a blocking read that every host makes, so that they do not overload this agent. One
 // change can end thousands of such reads, and Go's scheduler would let Raft's heartbeats wait behind all of them.
 type responsePacer struct {
-	backlog func() int // see overload.Backlog
+	backlog func() int // returns the number of goroutines that wait for a CPU; see overload.Backlog
 	free    *rate.Limiter
-	turn    chan struct{} // cap 1: held by the next answer
+	turn    chan struct{} // capacity 1; a lock that lets the delayed answers through one at a time
 }
 
 // withPacing wraps h, so that a pacer of its own delays the answers.

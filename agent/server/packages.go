@@ -146,10 +146,10 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 
 func isReadOnlyCaller(r *http.Request) bool { return !rightsOf(r).Allows(topology.CanWrite) }
 
-// isSourceWithEnvFile reports whether a package supplies an app's files or volume, and contains an env file. The
-// directory of a Compose project does, with the passwords that its apps get as secrets.
+// isSourceWithEnvFile reports whether a package supplies an app's files or volume and contains an env file. Such a package
+// is typically the directory of a Compose project, whose env file holds the passwords that its apps get as secrets.
 func isSourceWithEnvFile(ctx context.Context, f *os.File) bool {
-	files, _ := artifact.Files(ctx, f) // a source is a tar, and the limit is that of Compose's directories
+	files, _ := artifact.Files(ctx, f) // ignore errors: a Compose directory is always a tar within the limit of artifact.Files
 	_, source := files[appfiles.ListName]
 	return source && slices.ContainsFunc(slices.Collect(maps.Keys(files)), appfiles.IsEnvFile)
 }

@@ -15,7 +15,7 @@ import (
 
 // getEarlierVersionPackages lists the packages that only earlier app versions use, which a host may remove to free space.
 func (s *packagesAPI) getEarlierVersionPackages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := stateAfterReports(r.Context(), s.raft, s.leader)
+	state, obs, err := stateOnceHostsReported(r.Context(), s.raft, s.leader)
 	if err != nil {
 		return nil, err
 	}

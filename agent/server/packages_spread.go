@@ -76,7 +76,7 @@ func (s *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest)
 	}
 
 	need := packages.Holders
-	if len(names) < need { // a mesh of one or two, or one that lost most voters
+	if len(names) < need { // too few live voters (a tiny mesh, or lost voters), so use any host that is no worker
 		names = slices.Collect(maps.Keys(addr))
 		need = min(need, len(names))
 	}
@@ -88,8 +88,8 @@ func (s *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest)
 	return out, need, nil
 }
 
-// replicatePackage copies a package to need of the targets, and tries the next target after each failure. It returns the hosts
-// that have it.
+// replicatePackage copies a package to the targets, in order, until the required number of them (need) has it. A target that
+// fails is replaced by the next one. It returns the hosts that have the package.
 func (s *packagesAPI) replicatePackage(ctx context.Context, d artifact.Digest, from string, targets []replicationTarget, need int) ([]string, error) {
 	var (
 		mu      sync.Mutex

@@ -18,7 +18,7 @@ import (
 // agentPort is a port that ganglion uses on a host.
 type agentPort struct {
 	what string
-	port intent.Port // Publish holds its address
+	port intent.Port // the port's address is in port.Publish
 }
 
 // CheckPublished refuses intents that publish a port which ganglion itself uses, or that give the ingress an address
@@ -52,7 +52,7 @@ func agentPorts(state *topology.State, members []gossip.Member) (list []agentPor
 	seen := map[intent.Port]bool{}
 	add := func(what, at, protocol string) {
 		if ap, err := netip.ParseAddrPort(at); err == nil && !ap.Addr().Is4() {
-			at = strconv.Itoa(int(ap.Port())) // [::] takes the IPv4 port too
+			at = strconv.Itoa(int(ap.Port())) // drop the IPv6 address, because a listener on [::] occupies the IPv4 port too
 		}
 		if p := (intent.Port{Publish: intent.HostPort(at), Protocol: protocol}); !seen[p] {
 			seen[p], list = true, append(list, agentPort{what, p})

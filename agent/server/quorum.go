@@ -35,12 +35,12 @@ func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 
 	plan, err := s.recoverer.Recover(r.Context(), req, requesterOf(r))
 	best, elsewhere := errors.AsType[*quorum.ElsewhereError](err)
-	if !elsewhere || hopsOf(r) >= maxHops {
+	if !elsewhere || forwardingHops(r) >= maxHops {
 		s.dispatcher.respond(w, r, plan, err)
 		return
 	}
 
-	out, err := newForwardedRequest(r, body, best.Addr, hopsOf(r)+1)
+	out, err := newForwardedRequest(r, body, best.Addr, forwardingHops(r)+1)
 	var resp *http.Response
 	if err == nil {
 		resp, err = s.links.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it

@@ -80,8 +80,8 @@ func requesterOf(r *http.Request) string {
 	return strings.ToValidUTF8(clip.Text(c.origin()), "")
 }
 
-// forwardCaller sets the headers of req, a request to another host, that name the original caller of r.
-func forwardCaller(req, r *http.Request, c caller) {
+// setCallerHeaders sets the headers of req, a request to another host, that name the original caller of r.
+func setCallerHeaders(req, r *http.Request, c caller) {
 	req.Header.Set(api.HeaderCaller, c.origin())
 	if c.origin() == callerLocal {
 		req.Header.Set(api.HeaderUser, requesterOf(r))

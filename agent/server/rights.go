@@ -14,31 +14,30 @@ import (
 // routeRight is the permission that a route requires of its callers. SECURITY.md lists the right of each route.
 type routeRight string
 
-// The rights of routes. Unless its comment says otherwise, each admits users of the local socket, hosts, and operators
-// without a token. The comments of the first group name the operators with a token that are admitted too. A handler may
-// refuse more callers. No right admits a worker; see workers.go.
+// The rights that a route can require. Unless its comment says otherwise, each admits users of the local socket, hosts, and
+// operators without a token. In the first group, the comment says which operators with a token are admitted as well. A
+// handler may refuse more callers. No right admits a worker; see workers.go.
 const (
 	readAny   routeRight = "read"       // every operator; the handler leaves out the apps that rightsOf does not cover
 	readApp   routeRight = "read app"   // operators whose rights cover the {app} of the path
 	readMesh  routeRight = "read mesh"  // operators whose rights cover the whole mesh
 	writeAny  routeRight = "write"      // every operator who can write; the handler checks the apps with rightsOf
-	writeApp  routeRight = "write app"  // as readApp, if they can write
-	writeMesh routeRight = "write mesh" // as readMesh, if they can write
-	execApp   routeRight = "exec"       // as writeApp, but not a host's agent on its own behalf
+	writeApp  routeRight = "write app"  // operators with write access to the {app} of the path
+	writeMesh routeRight = "write mesh" // operators with write access to the whole mesh
+	execApp   routeRight = "exec"       // like writeApp, but refuses an agent that acts on its own behalf
 
 	// No operator's token grants the following rights.
 
 	asMember routeRight = "member"
-	asAdmin  routeRight = "admin"    // not a host's agent on its own behalf
-	readKeys routeRight = "keys"     // no host, and no forwarded request
+	asAdmin  routeRight = "admin"    // local root and operators; refuses an agent that acts on its own behalf
+	readKeys routeRight = "keys"     // local root and operators; refuses hosts and forwarded requests
 	atSocket routeRight = "socket"   // only the local socket
 	asAgent  routeRight = "agent"    // only hosts
 	asHost   routeRight = "on hosts" // hosts and the local socket
 )
 
-// admits reports whether the caller c may use a route that requires the right need. It is only for callers that have not
-// logged in with an operator's token; grantedBy decides for the others. who names the kinds of callers that are allowed,
-// for use in an error message.
+// admits reports whether the caller c may use a route that requires this right. It is only for callers without an operator's
+// token; grantedBy decides for the others. The result who describes the allowed callers, for an error message.
 func (need routeRight) admits(c caller) (who string, ok bool) {
 	switch need {
 	case readAny, readApp, readMesh, writeAny, writeApp, writeMesh, asMember:
@@ -68,7 +67,8 @@ func (need routeRight) tokenAccess() topology.Can {
 	return ""
 }
 
-// grantedBy reports whether the rights of a token include the right. app is the one in the path.
+// grantedBy reports whether a token with the given rights may use a route that requires this right. app is the app in the
+// URL path.
 func (need routeRight) grantedBy(has topology.Rights, app string) bool {
 	switch {
 	case !has.Allows(need.tokenAccess()):
@@ -112,7 +112,7 @@ type routeTable struct {
 	workers   *workerGate
 }
 
-// HandleFunc adds a route that serves only the callers who have the right need.
+// HandleFunc adds a route that serves only the callers who have the given right.
 func (t *routeTable) HandleFunc(pattern string, need routeRight, h http.HandlerFunc) {
 	t.routes = append(t.routes, Route{pattern, string(need)})
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {

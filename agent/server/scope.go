@@ -47,8 +47,8 @@ func deniedError(op api.Operator, what string) error {
 	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; ask for a token with more rights", what, op.Name, op.Rights, uncoveredAppClause(op))
 }
 
-// checkDeclarationAccess refuses an apply or a plan that affects more than the caller's apps. in holds the checked intents
-// of req.
+// checkDeclarationAccess refuses an apply or a plan that affects more than the caller's apps. The parameter in holds the
+// validated declarations of req.
 func checkDeclarationAccess(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
 	op := operatorWithCurrentApps(r, state)
 	switch {
@@ -59,7 +59,7 @@ func checkDeclarationAccess(r *http.Request, state *topology.State, req api.Appl
 	case len(req.Lose)+len(req.Drain) > 0:
 		return deniedError(op, "plan the loss or drain of hosts")
 	}
-	return cmp.Or(permitIntents(op, state, req, in), permitSet(op, state, req.Set, in.Apps), permitPrune(op, state, req, in))
+	return cmp.Or(permitIntents(op, state, req, in), checkSetMembershipAccess(op, state, req.Set, in.Apps), permitPrune(op, state, req, in))
 }
 
 // Permit refuses intents that affect more than the apps which an operator's token covers. The intents must have been validated.
@@ -69,7 +69,7 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 
 // permitIntents is like Permit, and also takes the set and the secrets of req into account.
 func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
-	op = withNewApps(op, state, in.Apps)
+	op = withRightsForNewApps(op, state, in.Apps)
 	if !op.Scoped() {
 		return nil
 	}
@@ -111,12 +111,12 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 			return deniedError(op, "let app "+app.Name+" mount "+clip.Text(path)+" of the hosts")
 		}
 
-		for _, other := range app.Place.Avoid { // the rule binds the other app too
+		for _, other := range app.Place.Avoid { // place.avoid restricts the placement of the other app too
 			if !op.Covers(other) && !slices.Contains(stored.Spec.Place.Avoid, other) {
 				return deniedError(op, "keep app "+other+" away from app "+app.Name+" (place.avoid)")
 			}
 		}
-		for name, n := range app.Networks { // apps of any set may be in it
+		for name, n := range app.Networks { // an external network may contain apps of any set
 			if n.External && !stored.Spec.Networks[name].External {
 				return deniedError(op, "add app "+app.Name+" to the external network "+name)
 			}
@@ -125,7 +125,7 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 		if err := permitRoutes(op, state, app); err != nil {
 			return err
 		}
-		if err := permitGroup(op, state, app); err != nil {
+		if err := checkColocationAccess(op, state, app); err != nil {
 			return err
 		}
 		if err := permitBackup(op, stored, app); err != nil {
@@ -140,7 +140,8 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 	return nil
 }
 
-// checkRollbackAccess refuses an operator who is limited to some apps a rollback that would give the app a new secret or mount.
+// checkRollbackAccess refuses a rollback that would give the app a new secret or mount, if the caller's token is limited to
+// some apps.
 func checkRollbackAccess(r *http.Request, state *topology.State, stored topology.App, next intent.App) error {
 	op, _ := operatorOf(r)
 	if name, ok := findNewlyUsedSecret(stored, next, func(name string) bool { return ownsSecret(op, state, name, nil) }); ok && op.Scoped() {
@@ -152,11 +153,12 @@ func checkRollbackAccess(r *http.Request, state *topology.State, stored topology
 	return nil
 }
 
-// findNewlyUsedSecret returns a secret that next uses, that neither the declared nor the stable version of the app uses, and that
-// the operator does not own. The app could print the secret's value.
+// findNewlyUsedSecret returns a secret that the next version of an app would newly get and that the operator does not own. A
+// secret is new if neither the declared nor the stable version uses it. The operator could read such a secret by having the
+// app print it.
 //
-// No operator owns the secret of a certificate. A route proves no right to a name, because the DNS hook and the mesh's
-// CA also certify names that other apps serve.
+// No operator owns the secret that holds a TLS certificate. Declaring an ingress route does not prove a right to its DNS
+// name, because the DNS hook and the mesh's CA also issue certificates for names that other apps serve.
 func findNewlyUsedSecret(stored topology.App, next intent.App, owns func(string) bool) (name string, ok bool) {
 	for name, use := range next.Secrets {
 		name = topology.StoredSecret(name, use)

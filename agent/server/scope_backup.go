@@ -31,14 +31,14 @@ func permitBackupChange(op api.Operator, was, next intent.App) error {
 	longer.Keep = b.Keep
 	switch {
 	case !op.Scoped():
-	case has && b.To != before.To: // a target sends its credentials to further hosts, and they open the backups of all apps
+	case has && b.To != before.To: // the app's hosts would get the target's credentials, which open all apps' backups
 		return deniedError(op, "give app "+next.Name+" the backup target "+b.To)
 	case !had:
 	case !has:
 		return deniedError(op, "end the backup of app "+was.Name)
 	case !b.Keep.Covers(before.Keep):
 		return deniedError(op, "shorten backup.keep of app "+was.Name)
-	case !reflect.DeepEqual(b, longer): // a rare schedule or a source that saves nothing would end it too
+	case !reflect.DeepEqual(b, longer): // a rare schedule, or a source that saves nothing, would in effect end the backup
 		return deniedError(op, "change the schedule or the source of the backup of app "+was.Name)
 	}
 	return nil

@@ -11,13 +11,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// permitConfined refuses an operator with a confined token an app that gains privileges on a host, or that could take
-// connections meant for other apps. set is the request's set, and beside holds the request's apps.
+// permitConfined checks an app that is declared with a confined token. It refuses the app if it gains privileges on a host,
+// or could take connections meant for other apps. set is the set of apps that the request names, and beside lists all apps
+// in the request.
 func permitConfined(op api.Operator, state *topology.State, set string, app intent.App, beside []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
-	if err := permitConfinedVersion(op, state, app, beside); err != nil {
+	if err := checkConfinedTokenVersion(op, state, app, beside); err != nil {
 		return err
 	}
 
@@ -37,8 +38,8 @@ func permitConfined(op api.Operator, state *topology.State, set string, app inte
 	return nil
 }
 
-// permitConfinedVersion makes those checks of a confined token that apply to a rollback as well as to an apply.
-func permitConfinedVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
+// checkConfinedTokenVersion makes those checks of a confined token that apply to a rollback as well as to an apply.
+func checkConfinedTokenVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
@@ -74,14 +75,14 @@ func referredApps(app intent.App) (names []string) {
 	return names
 }
 
-// findAddedNetworkNameField returns the field by which app newly gets a short DNS name or joins a network, compared with was.
-// It returns "" if there is none.
+// findAddedNetworkNameField compares an app with its earlier declaration (was), and returns the name of a field that gives
+// it a new short DNS name or adds it to a network. It returns "" if there is none.
 func findAddedNetworkNameField(was, app intent.App) string {
 	if app.Service != was.Service && app.Service != "" {
 		return "service"
 	}
 	if len(app.Networks) == 0 && len(was.Networks) > 0 {
-		return "networks" // it joins the default one
+		return "networks" // an app without networks joins the default network
 	}
 	for _, name := range slices.Sorted(maps.Keys(app.Networks)) {
 		had, joined := was.Networks[name]

@@ -11,22 +11,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// permitGroup refuses a declaration by which an app would share the files, the network namespace or the host of another
+// checkColocationAccess refuses a declaration by which an app would share the files, the network namespace or the host of another
 // operator's app. Ties that the app already has stay allowed.
-func permitGroup(op api.Operator, state *topology.State, next intent.App) error {
+func checkColocationAccess(op api.Operator, state *topology.State, next intent.App) error {
 	stored, _ := state.App(next.Name)
 	for _, partner := range newlyGroupedApps(stored, next) {
-		if other := uncoveredGroupMember(op.Rights, state, partner); other != "" {
+		if other := groupMemberOutsideRights(op.Rights, state, partner); other != "" {
 			return deniedError(op, "put app "+next.Name+" into a group with app "+clip.Text(other))
 		}
-		if other := uncoveredGroupMember(op.Rights, state, next.Name); other != "" && !slices.Contains(state.Group(next.Name).Apps, partner) {
+		if other := groupMemberOutsideRights(op.Rights, state, next.Name); other != "" && !slices.Contains(state.Group(next.Name).Apps, partner) {
 			return deniedError(op, "put app "+clip.Text(partner)+" into a group with app "+other)
 		}
 	}
 
 	was, is := stored.Spec.Place, next.Place
 	if !slices.Equal(was.Require, is.Require) || !slices.Equal(was.NamedHosts(), is.NamedHosts()) || was.Workers != is.Workers {
-		if other := uncoveredGroupMember(op.Rights, state, next.Name); other != "" {
+		if other := groupMemberOutsideRights(op.Rights, state, next.Name); other != "" {
 			return deniedError(op, "change the hosts of app "+next.Name+", which would move app "+other+" of its group")
 		}
 	}
@@ -58,8 +58,9 @@ func newlyGroupedApps(stored topology.App, next intent.App) (apps []string) {
 	return apps
 }
 
-// uncoveredGroupMember returns the first of app and its group members that the rights do not cover, or "" if they cover all.
-func uncoveredGroupMember(has topology.Rights, state *topology.State, app string) string {
+// groupMemberOutsideRights returns an app that the rights do not cover, among the given app and the apps that must run on the
+// same host (its group). It returns "" if the rights cover them all.
+func groupMemberOutsideRights(has topology.Rights, state *topology.State, app string) string {
 	members := cmp.Or(state.Group(app), &topology.Group{Apps: []string{app}}).Apps
 	if i := slices.IndexFunc(members, func(name string) bool { return !has.Covers(name) }); i >= 0 {
 		return members[i]
@@ -67,21 +68,21 @@ func uncoveredGroupMember(has topology.Rights, state *topology.State, app string
 	return ""
 }
 
-// checkGroupCovered refuses a request that stops or moves app, if the caller's rights do not cover its whole group.
-func checkGroupCovered(r *http.Request, state *topology.State, verb, app string) error {
-	if other := uncoveredGroupMember(rightsOf(r), state, app); other != "" {
+// checkRightsCoverGroup refuses a request that stops or moves app, if the caller's rights do not cover its whole group.
+func checkRightsCoverGroup(r *http.Request, state *topology.State, verb, app string) error {
+	if other := groupMemberOutsideRights(rightsOf(r), state, app); other != "" {
 		return outOfScopeError(r, verb+" "+clip.Text(app)+" together with app "+clip.Text(other)+" of its group")
 	}
 	return nil
 }
 
-// checkRollbackTargetAccess checks the version that a rollback returns to, with permitGroup, permitConfinedVersion and
-// permitBackupChange.
+// checkRollbackTargetAccess refuses a rollback to a version that the caller's token does not allow: one that ties the app to
+// other operators' apps, breaks the token's confinement, or weakens the app's backup.
 func checkRollbackTargetAccess(r *http.Request, state *topology.State, stored topology.App, target intent.App) error {
 	op, _ := operatorOf(r)
 	if !op.Scoped() {
 		return nil
 	}
 	target.Name, target.Place, target.After = stored.Spec.Name, stored.Spec.Place, stored.Spec.After
-	return cmp.Or(permitGroup(op, state, target), permitConfinedVersion(op, state, target, nil), permitBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
+	return cmp.Or(checkColocationAccess(op, state, target), checkConfinedTokenVersion(op, state, target, nil), permitBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
 }

@@ -36,7 +36,7 @@ func TestScopedOperatorKeepsOutOfOtherGroups(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if own, web := uncoveredGroupMember(op.Rights, w.State, "own"), uncoveredGroupMember(op.Rights, w.State, "web"); own != "" || web != "theirs" {
+	if own, web := groupMemberOutsideRights(op.Rights, w.State, "own"), groupMemberOutsideRights(op.Rights, w.State, "web"); own != "" || web != "theirs" {
 		t.Errorf("a move of own would take %q along, and one of web %q", own, web)
 	}
 }

@@ -31,7 +31,7 @@ func visibleImages(r *http.Request, state *topology.State, all api.Images) api.I
 	return all
 }
 
-// imageOwners returns NamedImage.Owner by name.
+// imageOwners returns the owner of each image name, as the rights with which it was pushed.
 func imageOwners(state *topology.State) map[string]topology.Rights {
 	owners := map[string]topology.Rights{}
 	for _, n := range topology.ImagesOf(state).Named {

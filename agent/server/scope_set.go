@@ -36,9 +36,9 @@ func operatorWithCurrentApps(r *http.Request, state *topology.State) api.Operato
 // isNamedAfter reports whether name equals set, or begins with set and a hyphen.
 func isNamedAfter(set, name string) bool { return name == set || strings.HasPrefix(name, set+"-") }
 
-// withNewApps returns op with rights for the new apps that it may add to its set. They must be named after the set, so
+// withRightsForNewApps returns op with rights for the new apps that it may add to its set. They must be named after the set, so
 // that op cannot read the logs and events left by other operators' deleted apps.
-func withNewApps(op api.Operator, state *topology.State, apps []intent.App) api.Operator {
+func withRightsForNewApps(op api.Operator, state *topology.State, apps []intent.App) api.Operator {
 	op.Apps = slices.Clone(op.Apps)
 	for _, app := range apps {
 		if _, exists := state.App(app.Name); op.Set != "" && !exists && isNamedAfter(op.Set, app.Name) {
@@ -55,9 +55,9 @@ func ownsSet(op api.Operator, state *topology.State, set string) bool {
 	return set != "" && named && !slices.ContainsFunc(state.Declared(set).Apps, func(a intent.App) bool { return !op.Covers(a.Name) })
 }
 
-// permitSet refuses a request that takes apps out of the operator's set. For a confined token, it also refuses to add
+// checkSetMembershipAccess refuses a request that takes apps out of the operator's set. For a confined token, it also refuses to add
 // apps to another operator's set, because the apps of a set share a network.
-func permitSet(op api.Operator, state *topology.State, set string, apps []intent.App) error {
+func checkSetMembershipAccess(op api.Operator, state *topology.State, set string, apps []intent.App) error {
 	for _, app := range apps {
 		was, exists := state.SetOf(app.Name)
 		switch {
@@ -71,16 +71,17 @@ func permitSet(op api.Operator, state *topology.State, set string, apps []intent
 	return nil
 }
 
-// mayPrune reports whether a scoped operator may remove all intents of a set, except those whose keys are in stay. Only
-// a token for that set may: with a token for named apps, another app could enter the set before the commit.
+// mayPrune reports whether an operator with limited rights may remove all declarations of a set, except those whose keys are
+// listed in stay. That needs a token for the set itself. A token for named apps is not enough, because another app could
+// enter the set before the commit.
 func mayPrune(op api.Operator, state *topology.State, set string, stay []string) bool {
 	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(stay, key) }
 	return op.Set != "" && set == op.Set && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), foreign)
 }
 
-// unchangedSharedIntentKeys returns the keys of the intents outside of apps that in declares exactly as they are stored:
-// the backup targets and notifications of the operator's set, and the host blocks of any set. Allowing those lets a
-// pipeline apply the same file that an administrator has applied first.
+// unchangedSharedIntentKeys returns the keys of the non-app declarations that the request repeats exactly as they are
+// stored. It considers the backup targets and notifications of the operator's set, and the host blocks of any set. Allowing
+// those lets a pipeline apply the same file that an administrator has applied first.
 func unchangedSharedIntentKeys(op api.Operator, state *topology.State, set string, in intent.Intents) (keys []string) {
 	keys = topology.RepeatedHostBlocks(state, in)
 	if len(in.BackupTargets)+len(in.Notifies) == 0 || set != op.Set && !ownsSet(op, state, set) {
@@ -89,7 +90,7 @@ func unchangedSharedIntentKeys(op api.Operator, state *topology.State, set strin
 	add := func(one intent.Intents) {
 		key := topology.KeysOf(one)[0]
 		stored, _ := state.DeclaredAs(key)
-		is, _ := json.Marshal(one) // strings and numbers only
+		is, _ := json.Marshal(one) // cannot fail, because these declarations have only strings and numbers
 		was, _ := json.Marshal(stored)
 		if owner, _ := state.SetOf(key); set != "" && owner == set && bytes.Equal(is, was) {
 			keys = append(keys, key)

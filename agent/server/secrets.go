@@ -97,7 +97,7 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // state already includes the first attempt
+	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // a retried request: the state read above already has the change
 		resp.Version, cmd = old.Current, topology.PutSecret{}
 	}
 	resp.Changes = append(resp.Changes, cmd.Changes(state)...)
@@ -148,8 +148,8 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 	}
 
 	if node := s.raft.Node(); node != nil && current.Generated {
-		// No user knows a generated value, so it must be kept: raise the mesh to the feature level that does so, if all
-		// voters can.
+		// No user knows a generated value, so the mesh should keep it when it is replaced. Raise the mesh to the feature
+		// level that keeps earlier values, if all voters support it.
 		_ = node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
 	}
 

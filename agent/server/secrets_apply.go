@@ -12,22 +12,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// planValues returns the changes of secrets that a plan shows, and warnings about values that were not compared. Only a
+// planSecretChanges returns the changes of secrets that a plan shows, and warnings about values that were not compared. Only a
 // caller who may set the secrets learns whether a value differs, because others could test guesses.
-func (s *secretsAPI) planValues(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, []string, error) {
+func (s *secretsAPI) planSecretChanges(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, []string, error) {
 	if _, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign || len(req.Secrets) == 0 {
 		return req.PlannedSecrets(state, in, nil)
 	}
-	_ = s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()) // a value without a key counts as changed
+	_ = s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()) // on an error, a stored value that cannot be decrypted counts as changed
 	return req.PlannedSecrets(state, in, s.vault.Equal)
 }
 
-// sealValues encrypts the secret values that an apply changes.
-func (s *secretsAPI) sealValues(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, error) {
+// encryptChangedSecrets encrypts the secret values that an apply changes.
+func (s *secretsAPI) encryptChangedSecrets(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, error) {
 	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign {
 		return nil, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}
-	values, _, err := s.planValues(r, state, req, in)
+	values, _, err := s.planSecretChanges(r, state, req, in)
 	if err != nil || len(values) == 0 {
 		return nil, err
 	}

@@ -55,8 +55,8 @@ type Config struct {
 
 	Copies    Copies
 	Usage     Usage
-	Traffic   func(context.Context) ([]api.Traffic, error)         // of this host's ingress
-	Sample    func(context.Context, api.SampleRequest) api.Samples // measures for live programs
+	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
+	Sample    func(context.Context, api.SampleRequest) api.Samples // measures the values that live programs read on this host
 	Outputs   *output.Store                                        // nil: the driver keeps no output
 	Data      *data.Keeper
 	Mirrors   *mirrors.Keeper

@@ -68,8 +68,8 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	return valueWithCursor{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
 }
 
-// isDeletedFromOwnSet reports whether app is deleted and is named after the caller's set. The caller may still read its
-// status, to see when its copies are gone.
+// isDeletedFromOwnSet reports whether app no longer exists and, judging by its name, belonged to the set of apps that the
+// caller's token covers. The caller may still read its status, to see when its copies are gone.
 func (s *statusAPI) isDeletedFromOwnSet(r *http.Request, app string) bool {
 	set, node := rightsOf(r).Set, s.raft.Node()
 	if set == "" || node == nil || !isNamedAfter(set, app) {
@@ -128,7 +128,7 @@ func (s *statusAPI) listStatuses(r *http.Request, state *topology.State) []topol
 	appStatuses(all).addUnreachableFrom(state, s.reports)
 	for i := range all {
 		s.addHostAddrsAndNotes(all[i].Copies)
-		setCopiesInReasons(&all[i])
+		setCopyIDsFromReasons(&all[i])
 		s.addAppCertificateExpiry(r.Context(), state, all[i])
 		setUnselectedSince(all[i], obs, s.reports)
 		all[i].Live = s.live.liveStatusOfApp(r, state, all[i].App)
@@ -184,16 +184,16 @@ func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Obser
 	return out
 }
 
-// setCopiesInReasons sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
+// setCopyIDsFromReasons sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
 // only as the text of topology.CopyReason. The leader parses that text, so that no client depends on its wording.
-func setCopiesInReasons(st *topology.AppStatus) {
+func setCopyIDsFromReasons(st *topology.AppStatus) {
 	key := topology.CopyKey{App: st.App}
 	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &key.N); err == nil {
 		st.FailedCopy = key.String()
 	}
 
 	for _, cp := range st.Copies {
-		cause, _, _ := strings.Cut(cp.Why, " (") // the retry count may have changed since
+		cause, _, _ := strings.Cut(cp.Why, " (") // cut off the retry count, which may differ from the one in st.Why
 		if cause != "" && strings.HasPrefix(st.Why, topology.CopyReason(cp.ID, cp.Host, cause)) {
 			st.WhyCopy = cp.ID
 		}

@@ -61,7 +61,7 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s", clip.Text(req.Role), trust.RoleAgent, trust.RoleWorker, trust.RoleOperator)
 	}
-	if len(state.Trust().CACert) == 0 { // the first leader has not committed it yet
+	if len(state.Trust().CACert) == 0 { // the first leader has not committed the mesh's CA yet
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
 	}
 
@@ -78,7 +78,7 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
 	plain := req.Role == trust.RoleAgent && (req.TTL == "" || req.TTL == api.TTLNever) && req.Uses == 0 && req.Host == ""
 	if !plain || state.Level() >= topology.AccessLevel {
-		put.Terms, put.Ended, made.Expires = &terms, topology.EndedTokens(state, now), timeOf(terms.Expires)
+		put.Terms, put.Ended, made.Expires = &terms, topology.EndedTokens(state, now), timeFromUnixMilli(terms.Expires)
 	}
 	return made, put, nil
 }
@@ -109,8 +109,8 @@ func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (topology.Toke
 	return terms, terms.Check()
 }
 
-// timeOf converts Unix milliseconds, as in topology.TokenTerms, to a time. It returns nil for 0.
-func timeOf(unixMilli int64) *time.Time {
+// timeFromUnixMilli converts Unix milliseconds, as in topology.TokenTerms, to a time. It returns nil for 0.
+func timeFromUnixMilli(unixMilli int64) *time.Time {
 	if unixMilli == 0 {
 		return nil
 	}
@@ -137,10 +137,10 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 	if terms == nil {
 		return info
 	}
-	info.Expires, info.Uses, info.Used, info.Host = timeOf(terms.Expires), terms.Uses, len(terms.Keys), terms.Host
+	info.Expires, info.Uses, info.Used, info.Host = timeFromUnixMilli(terms.Expires), terms.Uses, len(terms.Keys), terms.Host
 	info.Name, info.Can, info.Apps, info.By = terms.Operator, terms.Rights.Can, terms.Rights.Apps, terms.By
 	info.Set, info.Confined = terms.Rights.Set, terms.Rights.Confined
-	if at := timeOf(terms.Created); at != nil {
+	if at := timeFromUnixMilli(terms.Created); at != nil {
 		info.Created = *at
 	}
 	switch {
@@ -152,8 +152,8 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 	return info
 }
 
-// tokensMadeOn returns the valid tokens that were created by a local user of host, or by its agent.
-func tokensMadeOn(state *topology.State, host string, now time.Time) (list []api.TokenInfo) {
+// tokensCreatedOnHost returns the valid tokens that were created by a local user of host, or by its agent.
+func tokensCreatedOnHost(state *topology.State, host string, now time.Time) (list []api.TokenInfo) {
 	for _, t := range state.Tokens() {
 		info := tokenInfo(t, now)
 		if info.State == api.TokenValid && (strings.HasSuffix(info.By, "@"+host) || info.By == trust.RoleAgent+"/"+host) {
@@ -170,7 +170,7 @@ func (s *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
 		return nil, err
 	}
 	id := r.PathValue("id")
-	if intent.CheckName(id) != nil { // the error must not repeat a whole token
+	if intent.CheckName(id) != nil { // do not echo the ID: the user may have passed a whole token, with its secret
 		return nil, api.Errorf(api.CodeInvalid, "revoke token: the id is not valid; ganglion token list shows the ids")
 	}
 	t, ok := state.Token(id)
@@ -183,15 +183,15 @@ func (s *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
 	return tokenInfo(t, time.Now()), nil
 }
 
-// presentedToken returns the stored token of a join or login, if the request has its secret and
+// verifyPresentedToken returns the stored token of a join or login, if the request has its secret and
 // it has not expired.
-func presentedToken(state *topology.State, req trust.JoinRequest, now time.Time) (topology.PutToken, error) {
+func verifyPresentedToken(state *topology.State, req trust.JoinRequest, now time.Time) (topology.PutToken, error) {
 	t, ok := state.Token(req.TokenID)
 	switch {
 	case !ok || !req.Token().Verify(t.Hash):
 		return t, api.Errorf(api.CodeDenied, "the token is not known in mesh %s, or was revoked or has expired; make one with ganglion token create", state.MeshName())
 	case t.Expired(now):
-		return t, api.Errorf(api.CodeDenied, "token %s expired at %s; make another with ganglion token create", t.ID, timeOf(t.Terms.Expires).Format(time.RFC3339))
+		return t, api.Errorf(api.CodeDenied, "token %s expired at %s; make another with ganglion token create", t.ID, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
 	}
 	return t, nil
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	usageTimeout = 2 * time.Second // for all hosts together
-	usageAtOnce  = 32              // hosts that are asked at the same time
+	usageTimeout = 2 * time.Second // time limit for collecting the answers of all hosts
+	usageAtOnce  = 32              // maximum number of hosts that are asked at the same time
 )
 
 // usageAPI answers with the CPU time and the memory of copies, and the traffic of the ingress. It
@@ -30,7 +30,7 @@ type usageAPI struct {
 }
 
 func (s *usageAPI) localUsage(ctx context.Context) api.HostUsage {
-	traffic, _ := s.traffic(ctx) // the status names an ingress that does not answer
+	traffic, _ := s.traffic(ctx) // an ingress that does not answer is reported in the status instead
 	return api.HostUsage{Host: s.self.Name, Copies: s.usage.Measure(s.copies.Reports()), Traffic: traffic}
 }
 

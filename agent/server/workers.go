@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// This file restricts workers, the hosts that may only run their copies. The right of a route does not apply to a
-// worker: every route that this file does not name refuses it.
+// This file restricts workers, the hosts that may only run their copies. Workers are not checked against the rights of
+// routes. They may call only the routes that this file lists.
 
 // worker returns the name of the worker that is the original caller, if it is one.
 func (c caller) worker() (name string, ok bool) {
@@ -39,7 +39,7 @@ func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
 	case "POST /v1/local/data/{id}/{what}", "POST /v1/local/mirrors/{app}/{id}", "POST /v1/try", "POST /v1/try/link", "POST /v1/duplicate":
 		return true
 	}
-	if g.self.Worker() && name != g.self.Name { // this host would forward the request as its own
+	if g.self.Worker() && name != g.self.Name { // a worker must not forward another worker's request, which would count as its own
 		return false
 	}
 	switch pattern {
@@ -49,12 +49,12 @@ func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
 	case "GET /v1/hosts", "GET /v1/artifacts/earlier":
 		return true // the handler filters the answer for a worker
 	case "GET /v1/names":
-		return true // its copies reach the others by this table
+		return true // a worker's copies need the names table to reach other apps
 	case "GET /v1/operators/{id}":
 		return true // a worker must check the token of an operator who runs a command beside its copy
-	case "GET /v1/status": // see statusForWorker
+	case "GET /v1/status": // only for a single app; statusForWorker reduces the answer
 		return r.URL.Query().Get("app") != "" && len(r.URL.Query()) == 1
-	case "POST /v1/hosts/{host}/drain": // to leave
+	case "POST /v1/hosts/{host}/drain": // a worker may drain itself in order to leave the mesh
 		return r.PathValue("host") == name
 	case "GET /v1/artifacts/{digest}", "GET /v1/local/artifacts/{digest}":
 		node := g.raft.Node()
