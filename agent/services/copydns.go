@@ -25,8 +25,9 @@ const (
 	copyReportTimeout = 2 * time.Second
 )
 
-// updateNeighbourNames computes s.sets, the names by which apps in one network find each other, and passes them to the
-// driver if they have changed. It runs before s is published, so a copy that waited for s starts with its names in place.
+// updateNeighbourNames computes the names by which apps in one network find each other, stores them in s.sets, and passes
+// them to the workload driver if they have changed. It runs before snapshot s is published, so a copy that waited for that
+// snapshot starts with its names in place.
 func (k *Keeper) updateNeighbourNames(before, s *snapshot) {
 	if s.view.Network == nil {
 		return
@@ -39,17 +40,17 @@ func (k *Keeper) updateNeighbourNames(before, s *snapshot) {
 // copyDNS runs the DNS server of the copies with a network of their own. It belongs to one goroutine.
 type copyDNS struct {
 	keeper        *Keeper
-	sources       querySources
+	sources       dnsClientIndex
 	server        *resolver.CopyServer // nil: not listening
-	self          names.Peer           // this host's block and gateway, for which the server listens
-	replaced      int                  // the last seen provision.replaced
+	self          names.Peer           // this host's address block, on whose gateway address the server listens
+	replaced      int                  // how often the nftables table had been replaced at the last heartbeat
 	lastHeartbeat time.Time
 }
 
 // serveCopyDNS runs the copies' DNS server and keeps it in step with the directory until ctx ends. After that, the kernel
 // sends the copies' queries to the host's name server.
 func (k *Keeper) serveCopyDNS(ctx context.Context) {
-	c := &copyDNS{keeper: k, sources: querySources{copies: k.cfg.Copies}}
+	c := &copyDNS{keeper: k, sources: dnsClientIndex{copies: k.cfg.Copies}}
 	defer c.stop()
 	for {
 		s, changed := k.cfg.Directory.watch()
@@ -91,8 +92,8 @@ func (c *copyDNS) applySnapshot(ctx context.Context, s *snapshot) (err error) {
 	}
 	c.server.Set(zone, s.sets)
 
-	// The kernel sends queries to this server only while it gets heartbeats. After a lapse, flows that went to the fallback
-	// server are ended, so that they come back here.
+	// The kernel sends queries to this server only while the server sends heartbeats. After a gap in the heartbeats, end the
+	// flows that went to the fallback name server, so that their clients return to this server.
 	since := time.Since(c.lastHeartbeat)
 	lapsed := since >= kernel.DNSLapse || s.replaced != c.replaced
 	if lapsed || since >= dnsHeartbeatInterval {
@@ -120,17 +121,17 @@ func (c *copyDNS) endFlows(toAgent bool) {
 	}
 }
 
-// querySources maps the source address of a DNS query to the copy that sent it. It is safe for concurrent use.
-type querySources struct {
+// dnsClientIndex maps the source address of a DNS query to the copy that sent it. It is safe for concurrent use.
+type dnsClientIndex struct {
 	copies *copies.Manager
 
 	mu    sync.Mutex
-	apps  map[netip.Addr]querySource
+	apps  map[netip.Addr]dnsClient
 	stale <-chan struct{} // closed when apps is out of date
 }
 
-// querySource is the network namespace of a copy, and the app that owns that network.
-type querySource struct {
+// dnsClient is the network namespace of a copy, and the app that owns that network.
+type dnsClient struct {
 	app    string
 	net    workload.Net
 	oneOff bool // only a one-off command runs in the network
@@ -138,7 +139,7 @@ type querySource struct {
 
 // dialFrom connects from inside the network namespace of the copy with address from. So the name servers in an app's run.dns
 // work only if the copy itself may reach them.
-func (s *querySources) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
+func (s *dnsClientIndex) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
 	apps, _ := s.byAddr()
 	err = netns.Inside(apps[from].net, func() (err error) {
 		conn, err = new(net.Dialer).DialContext(ctx, network, to)
@@ -147,7 +148,7 @@ func (s *querySources) dialFrom(ctx context.Context, from netip.Addr, network, t
 	return conn, err
 }
 
-func (s *querySources) appAt(ctx context.Context, addr netip.Addr) (app string, client, ok bool) {
+func (s *dnsClientIndex) appAt(ctx context.Context, addr netip.Addr) (app string, client, ok bool) {
 	for timeout := time.After(copyReportTimeout); ; {
 		apps, stale := s.byAddr()
 		if found, ok := apps[addr]; ok {
@@ -163,19 +164,19 @@ func (s *querySources) appAt(ctx context.Context, addr netip.Addr) (app string, 
 	}
 }
 
-func (s *querySources) byAddr() (map[netip.Addr]querySource, <-chan struct{}) {
+func (s *dnsClientIndex) byAddr() (map[netip.Addr]dnsClient, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if changed := s.copies.Changed(); changed != s.stale {
-		s.apps, s.stale = map[netip.Addr]querySource{}, changed
+		s.apps, s.stale = map[netip.Addr]dnsClient{}, changed
 		for _, c := range s.copies.Reports() {
 			if c.Addr.IsValid() {
-				s.apps[c.Addr] = querySource{app: c.NetApp, net: c.Net}
+				s.apps[c.Addr] = dnsClient{app: c.NetApp, net: c.Net}
 			}
 		}
 		for n, app := range s.copies.OneOffNetworks() {
 			if _, shared := s.apps[n.Addr]; !shared {
-				s.apps[n.Addr] = querySource{app: app, net: n, oneOff: true}
+				s.apps[n.Addr] = dnsClient{app: app, net: n, oneOff: true}
 			}
 		}
 	}

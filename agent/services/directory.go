@@ -14,7 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// snapshot is the result of one step of the Keeper. It is not modified once it is published.
+// snapshot is this host's state of all service addresses, as one call of Keeper.step computed it. It is not modified once it
+// is published.
 type snapshot struct {
 	table     names.Table
 	current   bool
@@ -22,10 +23,10 @@ type snapshot struct {
 	view      names.View
 	unreached []string              // cached result of view.Unreached
 	hosts     map[string]netip.Addr // addresses of all hosts that gossip knows, by name
-	sets      resolver.Sets         // names within the apps' networks; empty without view.Network
+	sets      resolver.Sets         // DNS names within the apps' own networks; empty if view.Network is nil
 	provision
 
-	ports func() map[netip.AddrPort]reach.Path // returns names.Table.PathsTo, which it computes once; nil before the first step
+	ports func() map[netip.AddrPort]reach.Path // lazily maps remote copies' ports to network paths; nil before the first Keeper.step
 }
 
 // Directory tells this host's copies where other apps are and whether they are up. It shows a new state only after the
@@ -49,7 +50,7 @@ func (d *Directory) publish(s *snapshot) {
 	d.changed = make(chan struct{})
 }
 
-// watch returns the current state, and a channel that is closed when the next one comes.
+// watch returns the current snapshot, and a channel that is closed when a newer snapshot is published.
 func (d *Directory) watch() (*snapshot, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -27,7 +27,7 @@ const (
 type firewallSyncer struct {
 	open         func(context.Context, firewall.Need) (firewall.Result, error)
 	remove       func(context.Context) error
-	legacyDigest func() uint64 // see firewall.LegacyDigest
+	legacyDigest func() uint64 // returns a hash of the legacy iptables rules, to detect changes
 	notes        *mesh.Notes
 	log          *slog.Logger
 	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
@@ -56,7 +56,7 @@ func (f *firewallSyncer) run(ctx context.Context, d *Directory) {
 			network = nil
 		}
 
-		// Without the leader's table, a starting agent does not know that the network is gone.
+		// A starting agent cannot be sure that the copies' network is gone until the leader has sent the names table.
 		known := network != nil || s.current || s.mode != api.ServicesKernel
 		if known && (due || !network.Equal(synced)) {
 			if synced, due, retry = network, false, nil; network != nil {

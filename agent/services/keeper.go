@@ -47,7 +47,7 @@ type Host struct {
 	DNS       bool   // whether service addresses get names
 	HostsFile string
 	Firewall  firewall.Host
-	Forwarder []string // see forward.Client.Command
+	Forwarder []string // command line that starts the userspace forwarder; see forward.Client.Command
 }
 
 // Config configures a Keeper. Every field is required.
@@ -61,7 +61,7 @@ type Config struct {
 	Directory   *Directory
 	Dialer      mesh.Dialer // for probes of other hosts
 	Notes       *mesh.Notes
-	SparePort   int             // a port in the range of copies, at which usually nothing listens
+	SparePort   int             // a usually unused port in the copies' port range, probed to detect firewall changes
 	ReportNow   chan<- struct{} // cap 1: signalled when the host's report to the leader has changed
 	Logger      *slog.Logger
 
@@ -72,8 +72,8 @@ type Config struct {
 // Keeper maintains the service addresses and names on this host. Its exported methods are safe for concurrent use.
 type Keeper struct {
 	cfg           Config
-	wake          chan struct{} // cap 1
-	own           *ownCopies
+	wake          chan struct{} // cap 1: makes Run recompute the service addresses
+	own           *localCopyInspector
 	provider      *provider
 	link          *meshLink
 	namePublisher *namePublisher
@@ -85,7 +85,7 @@ type Keeper struct {
 // changes nothing, and starts no goroutine. The caller must call Run or Close.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1)}
-	k.own = &ownCopies{self: cfg.Mesh.Self, replica: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
+	k.own = &localCopyInspector{self: cfg.Mesh.Self, replica: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
 	k.provider = newProvider(cfg.Host, k.Wake, cfg.Logger)
 	k.link = newMeshLink(cfg)
 	k.namePublisher = newNamePublisher(cfg.Host, topology.ServiceZone(cfg.Mesh.Self.MeshName()), cfg.Notes)
@@ -178,14 +178,14 @@ func (k *Keeper) step() *snapshot {
 	s := &snapshot{}
 	s.table, s.current = k.cfg.Replica.read()
 	if !s.current && len(s.table.Apps) == 0 {
-		return before // the saved names table may have been lost, while the rules in the kernel still work
+		return before // keep the kernel's working rules, because the saved names table may just be lost
 	}
 
 	// Correct the leader's table by what this host observes itself.
 	running, index := k.cfg.Copies.Survey()
 	self := ownAddr(k.cfg.Mesh.Self)
 	s.observer = names.Observer{Name: k.cfg.Mesh.Self.Name, Reported: names.NewReported(k.provider.localAddr(self), k.own.readyCopies(running, index))}
-	s.observer.Version = versionsOf(running)
+	s.observer.Version = copyVersionLookup(running)
 	s.hosts, s.observer.Down = observeHosts(k.cfg.Mesh.Pool)
 	s.observer.Paths = k.paths.states()
 	if !k.cfg.Assignments.Current().SelfCordonOff {
@@ -193,11 +193,11 @@ func (k *Keeper) step() *snapshot {
 	}
 	s.ports = sync.OnceValue(func() map[netip.AddrPort]reach.Path { return s.table.PathsTo(s.observer) })
 
-	s.table.Network = k.link.provide(s, k.provider.emptyProvision().mode == api.ServicesKernel)
+	s.table.Network = k.link.ensureNetwork(s, k.provider.emptyProvision().mode == api.ServicesKernel)
 	s.view = s.table.View(s.observer)
 	s.unreached = s.view.Unreached()
 	k.updateNeighbourNames(before, s)
-	s.provision = k.provider.provide(s, k.cfg.Assignments.Current(), running)
+	s.provision = k.provider.applyServices(s, k.cfg.Assignments.Current(), running)
 	k.cfg.Directory.publish(s)
 
 	k.cfg.Notes.Set(health.HostNetwork, "services", s.troubleNote())
@@ -223,7 +223,7 @@ func (s *snapshot) troubleNote() string {
 }
 
 func ownAddr(self *mesh.Self) netip.Addr {
-	addr, _ := netip.ParseAddr(self.IP()) // the configuration has checked it
+	addr, _ := netip.ParseAddr(self.IP()) // the address was validated with the configuration
 	return addr.Unmap()
 }
 
@@ -258,7 +258,7 @@ func (k *Keeper) Report(running []copies.CopyReport, index uint64) *api.Services
 // Describe returns this host's current view of the service addresses, for the API.
 func (k *Keeper) Describe() api.Services {
 	s, _ := k.cfg.Directory.watch()
-	out := api.Services{Host: k.cfg.Mesh.Self.Name, Mode: s.mode, Why: s.why, Zone: k.namePublisher.zone, Names: k.namePublisher.publishedPlaces(), Current: s.current, View: s.view}
+	out := api.Services{Host: k.cfg.Mesh.Self.Name, Mode: s.mode, Why: s.why, Zone: k.namePublisher.zone, Names: k.namePublisher.publishedLocations(), Current: s.current, View: s.view}
 	if out.Services == nil {
 		out.Services = []names.Service{}
 	}

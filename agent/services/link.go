@@ -37,9 +37,9 @@ type meshLink struct {
 	cfg         Config
 	installed   bool
 	applied     link.Config
-	appliedAt   time.Time // time of the last write; if zero, the next step writes
-	rangeUsable bool      // the range of copies conflicts with nothing on this host
-	generation  uint64    // of applied.Key
+	appliedAt   time.Time // when the link was last configured; if zero, the next Keeper.step configures it
+	rangeUsable bool      // the copies' address range conflicts with nothing on this host
+	generation  uint64    // generation of the WireGuard key in applied.Key
 	status      atomic.Pointer[api.LinkReport]
 }
 
@@ -51,8 +51,8 @@ func newMeshLink(cfg Config) *meshLink {
 	return l
 }
 
-// idleStatus returns the link's status while no app has its own network. The status already names a failure that is certain,
-// so that the first Compose project gets the same warning as later ones.
+// idleStatus returns the overlay link's status while no app has its own network. If setting up the link is certain to fail,
+// the status already says why, so that the first Compose project gets the same warning as later ones.
 func (l *meshLink) idleStatus() api.LinkReport {
 	status, last := api.LinkReport{Idle: true}, l.status.Load()
 	if (last == nil || last.Why != "") && l.cfg.Host.Mode != ModeSimulated && netns.SysctlsReadOnly() {
@@ -69,9 +69,9 @@ func (l *meshLink) report(mode string) api.LinkReport {
 	return *l.status.Load()
 }
 
-// provide sets up the network that the names table describes. It returns that network, or nil if this host cannot use the
+// ensureNetwork sets up the network that the names table describes. It returns that network, or nil if this host cannot use the
 // network's address range.
-func (l *meshLink) provide(s *snapshot, inKernel bool) *names.Network {
+func (l *meshLink) ensureNetwork(s *snapshot, inKernel bool) *names.Network {
 	next := link.Config{Network: s.table.Network, Host: s.observer.Name, Local: s.observer.Addr, Key: l.applied.Key}
 	if !inKernel {
 		next.Network = nil
@@ -104,10 +104,10 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 		status.WireGuard = link.HasWireGuard()
 	}
 
-	note, err := "", checkBlock(*c)
+	note, err := "", checkCanJoinNetwork(*c)
 	if err == nil && realHost {
-		// An overlap that appears later only gets a note, so that running copies keep their range, unless the range contains
-		// the host's own address.
+		// If a host network overlaps a range that is already in use, only report a note, so that running copies keep their
+		// addresses. The overlap stays an error if the range contains the host's own address.
 		if err = link.CheckFree(n); err != nil && l.isRangeInUse(n.Range) && !n.Range.Contains(c.Local) {
 			note, err = lateOverlapNote+err.Error(), nil
 		}
@@ -135,15 +135,15 @@ func (l *meshLink) isRangeInUse(copies netip.Prefix) bool {
 	return l.installed && (l.applied.Network != nil && l.applied.Network.Range == copies || kernel.InUse(copies))
 }
 
-// checkBlock returns an error if this host has no IPv4 address or no block of copy addresses, and so cannot join the
+// checkCanJoinNetwork returns an error if this host has no IPv4 address or no block of copy addresses, and so cannot join the
 // network.
-func checkBlock(c link.Config) error {
+func checkCanJoinNetwork(c link.Config) error {
 	n := c.Network
 	if !c.Local.Is4() {
 		return errors.New("it advertises an IPv6 address, and the network of copies needs IPv4")
 	}
 	if _, ok := n.Peer(c.Host); !ok {
-		if len(n.Hosts) < n.Settings().Blocks() { // it has just joined, or is leaving
+		if len(n.Hosts) < n.Settings().Blocks() { // blocks are free, so this host has just joined or is leaving
 			return errors.New("the mesh has given it no block of addresses")
 		}
 		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().Blocks())
@@ -193,7 +193,7 @@ func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
 		rand.Read(key)
 		if err := durable.Replace(path, append(head, key...), 0o600); err != nil {
 			if c.Key != (link.Key{}) {
-				return nil // the old key serves until the disk takes the new one
+				return nil // keep using the old key until a new key can be saved
 			}
 			return fmt.Errorf("save a new WireGuard key: %w", err)
 		}
@@ -202,7 +202,8 @@ func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
 	return nil
 }
 
-// removeLink removes the network of copies, if the agent of dir has set it up, and the key.
+// removeLink deletes the WireGuard key in data directory dir, and removes the copies' overlay network if that directory's
+// agent set it up.
 func removeLink(dir string) error {
 	if _, err := os.Lstat(filepath.Join(dir, linkFile)); err == nil {
 		if err := link.Remove(); err != nil {

@@ -19,7 +19,7 @@ import (
 func startLink(dir string, n names.Network) api.LinkReport {
 	log := slog.New(slog.DiscardHandler)
 	l := newMeshLink(Config{Host: Host{Dir: dir, Mode: ModeSimulated}, Notes: mesh.NewNotes(log, nil), Logger: log})
-	l.provide(&snapshot{table: names.Table{Network: &n}, observer: names.Observer{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}}}, true)
+	l.ensureNetwork(&snapshot{table: names.Table{Network: &n}, observer: names.Observer{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}}}, true)
 	return l.report(api.ServicesKernel)
 }
 

@@ -47,7 +47,7 @@ func (p *linkProbe) run(ctx context.Context) {
 	)
 	for {
 		s, changed := p.checker.directory.watch()
-		peers, inputs := probePeers(s), probeInputs{}
+		peers, inputs := pickProbeSenders(s), probeInputs{}
 		if len(peers) > 0 {
 			inputs = probeInputs{s.view.Network.Settings(), s.view.Self, s.view.Network.Hosts[peers[0]]}
 		}
@@ -62,7 +62,7 @@ func (p *linkProbe) run(ctx context.Context) {
 			note, err := p.probe(ctx, s, peers, faults > 0)
 			due, retry, backoff = false, nil, sleep.Doubled(backoff, checkGap, retrySpare)
 			switch {
-			case err != nil: // no host could send
+			case err != nil: // no other host could send the probe
 				retry = time.After(backoff)
 			case note == "":
 				faults, backoff = 0, 0
@@ -87,8 +87,9 @@ func (p *linkProbe) run(ctx context.Context) {
 	}
 }
 
-// probePeers returns up to maxHelperHosts live, linked hosts that follow this host in the order of names.
-func probePeers(s *snapshot) (peers []string) {
+// pickProbeSenders returns up to maxHelperHosts hosts that can send a link probe to this host: the next ones in name order that
+// are alive and on the overlay link.
+func pickProbeSenders(s *snapshot) (peers []string) {
 	n := s.view.Network
 	if n == nil || s.mode != api.ServicesKernel || !n.Linked(s.view.Self) {
 		return nil
@@ -103,8 +104,8 @@ func probePeers(s *snapshot) (peers []string) {
 	return peers
 }
 
-// probe asks peers in turn until one sends the datagrams, and returns the host note for the outcome. With ladder, the peer
-// sends a series of sizes, to find the largest that arrives.
+// probe asks peers in turn until one sends test datagrams to this host, and returns a note that describes the fault, if any.
+// If ladder is set, the peer sends datagrams of several sizes, to find the largest that arrives.
 func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladder bool) (note string, err error) {
 	if len(peers) == 0 {
 		return "", nil
@@ -146,7 +147,7 @@ type probeOutcome struct {
 	peer       string
 	link       string
 	port       int
-	advertised netip.Addr // of this host
+	advertised netip.Addr // the address that this host advertises
 	behindNAT  bool       // the peer sees this host at an address that this host does not have
 	sent       api.TryLinkResponse
 	arrived    link.Arrived

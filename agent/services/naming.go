@@ -111,8 +111,8 @@ func (n *namePublisher) stopServer() {
 	}
 }
 
-// publishedPlaces returns where the names are published, such as the hosts file or DNS. It is safe for concurrent use.
-func (n *namePublisher) publishedPlaces() []string {
+// publishedLocations returns where the names are published, such as the hosts file or DNS. It is safe for concurrent use.
+func (n *namePublisher) publishedLocations() []string {
 	if places := n.places.Load(); places != nil {
 		return *places
 	}

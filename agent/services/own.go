@@ -23,22 +23,22 @@ const (
 	maxInspectionDelay = time.Minute
 )
 
-// ownCopies finds the ready copies of this host, and the addresses at which they listen. It is
+// localCopyInspector finds the ready copies of this host, and the addresses at which they listen. It is
 // safe for concurrent use.
-type ownCopies struct {
+type localCopyInspector struct {
 	self    *mesh.Self
 	replica *Replica
 	inspect bool            // false on a simulated host, which has no sockets
-	changed chan<- struct{} // cap 1: an inspection has found something new
+	changed chan<- struct{} // cap 1: signalled when a copy's listening addresses have changed
 
 	mu          sync.Mutex
-	inspections map[topology.CopyKey]inspection
+	inspections map[topology.CopyKey]portInspection
 }
 
-// inspection records on which addresses the ports of one copy's process listen.
-type inspection struct {
+// portInspection records on which addresses the ports of one copy's process listen.
+type portInspection struct {
 	pid      int
-	open     []string              // ports that listen at the host's address, or at the copy's own
+	open     []string              // names of the ports that listen on the host's address or the copy's own address
 	loopback map[string]netip.Addr // ports that listen on loopback alone
 	pause    time.Duration
 	due      time.Time // time of the next inspection; zero if all ports are open
@@ -47,7 +47,7 @@ type inspection struct {
 // readyCopies returns the copies that may get requests, given the result of copies.Manager.Survey. A
 // starting agent assumes that a copy is still ready until its first check ends. Otherwise each
 // upgrade of an agent would take its copies out of the table.
-func (o *ownCopies) readyCopies(running []copies.CopyReport, index uint64) (out []names.Ready) {
+func (o *localCopyInspector) readyCopies(running []copies.CopyReport, index uint64) (out []names.Ready) {
 	table := o.replica.Table()
 	assumeFromTable := func(key topology.CopyKey, doubtful bool) bool {
 		c, _ := table.Copy(key, o.self.Name)
@@ -70,8 +70,8 @@ func (o *ownCopies) readyCopies(running []copies.CopyReport, index uint64) (out 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before, sockets := o.inspections, listenerCache{}
-	o.inspections = map[topology.CopyKey]inspection{}
-	addrInUse := map[netip.Addr]bool{} // a copy of another app may serve while the owner of the address is down
+	o.inspections = map[topology.CopyKey]portInspection{}
+	addrInUse := map[netip.Addr]bool{} // apps may share an address, and one may serve on it while its owner is down
 	for _, c := range running {
 		if c.Addr.IsValid() && c.Pid > 0 {
 			addrInUse[c.Addr] = true
@@ -92,7 +92,8 @@ func (o *ownCopies) readyCopies(running []copies.CopyReport, index uint64) (out 
 	return out
 }
 
-// portsWithAliases returns the ports of a copy, plus the selected ports that are aliases of them (intent.Port.Of).
+// portsWithAliases returns a copy's port numbers by name. It adds each port with a select check that is an alias of another
+// port (intent.Port.Of).
 func portsWithAliases(c copies.CopyReport) map[string]int {
 	for _, name := range c.Selects {
 		if number, ok := c.Ports[c.Declared[name].Of]; ok {
@@ -114,8 +115,8 @@ func offeredPorts(c copies.CopyReport) map[string]int {
 	return c.Ports
 }
 
-// versionsOf returns a function that looks up the version of a running copy, for names.Reported.Version.
-func versionsOf(running []copies.CopyReport) func(topology.CopyKey) string {
+// copyVersionLookup returns a function that looks up the version of a running copy, for names.Reported.Version.
+func copyVersionLookup(running []copies.CopyReport) func(topology.CopyKey) string {
 	return func(key topology.CopyKey) string {
 		if i := slices.IndexFunc(running, func(c copies.CopyReport) bool { return topology.CopyKey(c.ID) == key }); i >= 0 {
 			return running[i].Version
@@ -126,18 +127,18 @@ func versionsOf(running []copies.CopyReport) func(topology.CopyKey) string {
 
 // inspectIfDue inspects a copy's listening sockets if that is due, and returns its ports that listen only on loopback. The
 // caller holds o.mu.
-func (o *ownCopies) inspectIfDue(c copies.CopyReport, last inspection, sockets listenerCache) map[string]netip.Addr {
+func (o *localCopyInspector) inspectIfDue(c copies.CopyReport, last portInspection, sockets listenerCache) map[string]netip.Addr {
 	if !o.inspect || len(c.Ports) == 0 {
 		return nil
 	}
 	next, now := last, time.Now()
 	if last.pid != c.Pid {
-		last = inspection{due: now}
+		last = portInspection{due: now}
 	}
 
 	if !last.due.IsZero() && !now.Before(last.due) {
 		if c.Addr.IsValid() {
-			next = inspection{pid: c.Pid} // if the namespace cannot be entered, all ports count as reachable
+			next = portInspection{pid: c.Pid} // if the namespace cannot be entered, all ports count as reachable
 			_ = netns.Inside(c.Net, func() error { next = inspectPorts(c, c.Addr, listenerCache{}); return nil })
 		} else {
 			next = inspectPorts(c, ownAddr(o.self), sockets)
@@ -155,8 +156,8 @@ func (o *ownCopies) inspectIfDue(c copies.CopyReport, last inspection, sockets l
 	return next.loopback
 }
 
-func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listenerCache) inspection {
-	found := inspection{pid: c.Pid}
+func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listenerCache) portInspection {
+	found := portInspection{pid: c.Pid}
 	for _, name := range slices.Sorted(maps.Keys(c.Ports)) {
 		addrs := sockets.byPort(c.Declared[name].TCP())[c.Ports[name]]
 		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.IsUnspecified() || a == self }) {
@@ -176,7 +177,7 @@ func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listenerCache) i
 }
 
 // isListening reports whether a port of a ready copy listens at the host's address, or at the copy's own.
-func (o *ownCopies) isListening(key topology.CopyKey, port string) bool {
+func (o *localCopyInspector) isListening(key topology.CopyKey, port string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Contains(o.inspections[key].open, port)

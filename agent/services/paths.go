@@ -42,10 +42,10 @@ type pathMonitor struct {
 	pool      *gossip.Pool
 	dialer    mesh.Dialer
 	directory *Directory
-	inKernel  bool   // the nftables table may be read
-	changed   func() // called when the result of reports has changed
+	inKernel  bool   // the agent uses nftables, so it can read unanswered connections from the kernel
+	changed   func() // called when the reported state of a path has changed
 	log       *slog.Logger
-	wake      chan struct{} // cap 1
+	wake      chan struct{} // cap 1: makes run look for probes that are due
 
 	mu      sync.Mutex
 	paths   reach.Paths
@@ -134,7 +134,7 @@ func (w *pathMonitor) step(s *snapshot) (due []reach.Path, watching bool) {
 func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort) {
 	switch {
 	case p.Host == s.observer.Name:
-	case p.Port.IsValid(): // only suspectPathsTo adds such a path, and only after the first step
+	case p.Port.IsValid(): // s.ports is not nil here, because suspectPathsTo used it to add this path
 		addr = s.ports()[p.Port].Port
 	case !p.Link:
 		addr, _ = netip.ParseAddrPort(m.Tags[mesh.TagMesh])

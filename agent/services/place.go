@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Place returns the address block and device group for the copies of an app with its own network on this host. While the
-// kernel still lacks the rules for the app or for its references, waits says what the copies are waiting for.
+// Place returns the address block and network device group for this host's copies of an app that has its own network. While
+// the kernel lacks the rules for the app or its references, the result waits explains what the copies are waiting for.
 func (d *Directory) Place(app string, refers ...intent.Reference) (at netns.Place, waits string) {
 	s, _ := d.watch()
 	entry := s.table.Apps[app]

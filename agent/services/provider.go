@@ -27,8 +27,7 @@ import (
 // test mesh on the same machine cannot remove them.
 const installedFile = "services.installed"
 
-// lateOverlapNote is the start of the host note about a host network that has appeared inside an address range already in
-// use.
+// lateOverlapNote begins the warning that a new network on the host overlaps an address range that apps already use.
 const lateOverlapNote = "apps hide a network from this host, and may lose their addresses at its next boot: "
 
 func isInstalled(dir string) bool {
@@ -38,11 +37,11 @@ func isInstalled(dir string) bool {
 
 // provision is the outcome of writing a view of the services to the kernel or the forwarder.
 type provision struct {
-	mode      string // a mode of package api
+	mode      string // api.ServicesKernel, api.ServicesForward or api.ServicesOff
 	why       string // why the kernel is not used
 	forwarded map[intent.Reference]netip.AddrPort
 	replaced  int   // counts the replacements of the whole nftables table
-	err       error // why the view is not fully in effect
+	err       error // why the service addresses could not be fully updated
 
 	unpublished []api.Note // the published ports that this host cannot provide
 	unrouted    error      // why the host does not forward for copies with their own network
@@ -60,7 +59,7 @@ type provider struct {
 	installed    bool             // the kernel may have a table of this agent or an earlier one
 	checkedRange netip.Prefix     // the last range that was checked for overlaps
 	checkedAt    time.Time
-	overlap      error  // see provision.overlap
+	overlap      error  // set if a network of the host has appeared within the service range
 	refusal      string // why the checked range is not set up in the kernel
 	replaced     int
 	reserved     portReservations
@@ -69,7 +68,7 @@ type provider struct {
 	upstream *resolver.Upstream // the host's resolver
 
 	forwarder *forward.Client
-	inherited bool                      // a forwarder of an earlier agent may run
+	inherited bool                      // a forwarder process that an earlier agent started may still be running
 	refs      map[intent.Reference]bool // references whose addresses this host's copies may still use
 }
 
@@ -121,8 +120,8 @@ func (p *provider) localAddr(advertised netip.Addr) netip.Addr {
 	return kernel.LocalAddr(advertised)
 }
 
-// provide makes the view of s take effect.
-func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, running []copies.CopyReport) provision {
+// applyServices writes the service addresses of snapshot s to the kernel or the forwarder, and returns the outcome.
+func (p *provider) applyServices(s *snapshot, assigned topology.HostAssignments, running []copies.CopyReport) provision {
 	if p.host.Mode == ModeSimulated {
 		return p.emptyProvision()
 	}
@@ -141,7 +140,7 @@ func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, runni
 // writeToKernel writes the view into nftables. A host without services gets no table, because a table would needlessly turn
 // on connection tracking.
 func (p *provider) writeToKernel(s *snapshot) error {
-	p.checkRange(s)
+	p.checkRangeOverlap(s)
 	if p.emptyProvision().mode != api.ServicesKernel || len(s.view.Services) == 0 {
 		p.uninstall()
 		return nil
@@ -170,9 +169,9 @@ func (p *provider) writeToKernel(s *snapshot) error {
 	return p.balancer.Fix()
 }
 
-// checkRange refuses a new service range that overlaps a network of the host. A range that is already in use stays, because
+// checkRangeOverlap refuses a new service range that overlaps a network of the host. A range that is already in use stays, because
 // running copies depend on its addresses.
-func (p *provider) checkRange(s *snapshot) {
+func (p *provider) checkRangeOverlap(s *snapshot) {
 	if p.balancer == nil || len(s.view.Services) == 0 {
 		p.overlap, p.checkedAt = nil, time.Time{}
 		return
@@ -229,7 +228,8 @@ func (p *provider) uninstall() {
 	}
 }
 
-// removeTable removes the table through b, or through a Balancer of its own if b is nil.
+// removeTable removes the nftables table and restores the host's IP forwarding settings. If b is nil, it opens a temporary
+// Balancer.
 func removeTable(dir string, b *kernel.Balancer) error {
 	if b == nil {
 		var err error

@@ -59,7 +59,7 @@ func (h portReservations) reserve(view names.View) (notes []api.Note) {
 			}
 			if err != nil && !noted {
 				note := api.Note{Kind: health.HostPort, Text: fmt.Sprintf("port %s of app %s is not published at %s here: %v", p.Name, s.App, at, err)}
-				if noted = !s.Ports[i].Publish.IsValid(); noted { // else the rest of its range works
+				if noted = !s.Ports[i].Publish.IsValid(); noted { // name the app only if the port is not published at all; a partly busy range works
 					note.App = s.App
 				}
 				notes = append(notes, note)
@@ -123,7 +123,7 @@ func (h portReservations) bind(ports []hostPort) error {
 			reuse = 1
 		}
 		err = errors.Join(
-			unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1), // the address may come to this host later
+			unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1), // allow binding an address that this host does not have yet
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse),
 			unix.Bind(fd, &unix.SockaddrInet4{Addr: port.at.Addr().As4(), Port: int(port.at.Port())}),
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 0))

@@ -35,11 +35,11 @@ type Fetch func(context.Context, names.Cursor) (names.Update, error)
 type Replica struct {
 	path    string
 	log     *slog.Logger
-	changed chan struct{} // cap 1, for the Keeper
+	changed chan struct{} // cap 1: signals to the Keeper that the table has changed
 
 	mu     sync.Mutex
 	table  names.Table
-	cursor names.Cursor // position of table; zero until a leader has sent the table
+	cursor names.Cursor // the table's position in the leader's updates; zero until a leader has sent one
 }
 
 // OpenReplica loads the table that an earlier agent saved at path.
@@ -49,7 +49,7 @@ func OpenReplica(path string, log *slog.Logger) (*Replica, error) {
 	return r, err
 }
 
-// Table returns the table.
+// Table returns this host's current names table.
 func (r *Replica) Table() names.Table {
 	t, _ := r.read()
 	return t

@@ -23,8 +23,9 @@ import (
 // connections to that host's copies are ended.
 const deadHostTimeout = 400 * time.Millisecond
 
-// How often, and how far apart, kernel.Prompt is called after the nftables table was replaced. It is repeated because a
-// prompt may be lost, and a socket answers only one per 500 ms.
+// After the nftables table was replaced, kernel.Prompt is called promptCount times, promptPause apart, to make broken
+// connections fail instead of hang. One call is not enough: its packets may be lost, and a socket answers only one per 500
+// ms.
 const (
 	promptCount = 3
 	promptPause = time.Second
@@ -76,7 +77,7 @@ func (w *flowSweeper) run(ctx context.Context, d *Directory) {
 // that stops on a live host end by themselves, but a copy that is merely deselected keeps running.
 func needsSweep(before, now *snapshot) bool {
 	if before.replaced != now.replaced || before.observer.Down == nil {
-		return true // flows that began without the table are untranslated
+		return true // flows that began while the nftables table was missing have no NAT
 	}
 
 	for host := range now.hosts {
@@ -96,7 +97,7 @@ func needsSweep(before, now *snapshot) bool {
 			continue
 		}
 		if slices.ContainsFunc(old.Others, func(b names.Backend) bool { return !slices.Contains(service.Others, b) }) {
-			return true // any port may have UDP flows
+			return true // a backend for undeclared ports is gone, and any of them may have UDP flows
 		}
 		if slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Selected }) {
 			return true
@@ -111,7 +112,7 @@ func needsSweep(before, now *snapshot) bool {
 		}
 	}
 
-	// A UDP flow that is older than its published port stays untranslated until it is swept.
+	// A UDP flow that began before its port was published gets no NAT until its conntrack entry is deleted.
 	return slices.ContainsFunc(now.view.Services, func(s names.Service) bool {
 		return slices.ContainsFunc(s.Ports, func(p names.Port) bool {
 			if !p.Publish.IsValid() || !p.Port().UDP() {
@@ -136,8 +137,8 @@ func (w *flowSweeper) sweep(ctx context.Context, view names.View) {
 	})
 }
 
-// endFlowsToDeadHosts ends the open connections to the spared hosts whose kernels have stopped answering. Copies outlive
-// their agent, so gossip alone does not prove a connection dead.
+// endFlowsToDeadHosts ends the open connections to those failed hosts in w.spared whose kernels have stopped answering.
+// Copies outlive their agent, so a failure in gossip alone does not prove a connection dead.
 func (w *flowSweeper) endFlowsToDeadHosts(ctx context.Context, view names.View) {
 	if len(w.spared) == 0 {
 		return

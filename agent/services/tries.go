@@ -24,9 +24,10 @@ import (
 )
 
 const (
-	checkGap     = time.Second      // minimum time between two rounds of checks
+	checkGap     = time.Second      // minimum time between two rounds of port checks
 	retryBlocked = 10 * time.Second // delay before a blocked port is checked again
-	// retrySpare is how often the spare port is checked, to notice changes of a firewall that nftables does not report.
+	// retrySpare is how often an unused port is probed from another host, to notice firewall changes that nftables does not
+	// report.
 	retrySpare     = 5 * time.Minute
 	maxHelperHosts = 2 // how many other hosts are asked before a check fails
 )
@@ -38,7 +39,7 @@ const (
 // checked again.
 type portChecker struct {
 	mesh         mesh.Membership
-	own          *ownCopies
+	own          *localCopyInspector
 	directory    *Directory
 	notes        *mesh.Notes
 	sparePort    int
@@ -49,7 +50,7 @@ type portChecker struct {
 }
 
 func (t *portChecker) run(ctx context.Context) {
-	var due time.Time // when the next round is due even without a new port
+	var due time.Time // time of the next round of port checks, unless a new port appears earlier
 	for sleep.For(ctx, checkGap) {
 		s, changed := t.directory.watch()
 		ports := t.listeningPorts(s)
@@ -65,8 +66,8 @@ func (t *portChecker) run(ctx context.Context) {
 			}
 		}
 
-		t.notes.Set(health.HostNetwork, "firewall", t.blockedNote(blocked))
-		select { // the directory changes at least every repairInterval
+		t.notes.Set(health.HostNetwork, "firewall", t.blockedPortsNote(blocked))
+		select { // no timer is needed: the directory changes at least every repairInterval
 		case <-ctx.Done():
 		case <-changed:
 		case <-t.rulesChanged:
@@ -104,7 +105,7 @@ func (t *portChecker) untriedAndBlocked(ports []int) (untried, blocked []int) {
 
 // checkPorts checks the spare port and as many of ports as fit in one request, and records the outcomes.
 func (t *portChecker) checkPorts(ctx context.Context, ports []int) error {
-	found, err := t.askOtherHost(ctx, append([]int{t.sparePort}, ports...))
+	found, err := t.probeFromOtherHost(ctx, append([]int{t.sparePort}, ports...))
 	if err != nil {
 		return err
 	}
@@ -117,9 +118,9 @@ func (t *portChecker) checkPorts(ctx context.Context, ports []int) error {
 	return nil
 }
 
-// askOtherHost asks the next live host in the order of names to connect to the first api.MaxTried ports, and returns the
+// probeFromOtherHost asks the next live host in the order of names to connect to the first api.MaxTried ports, and returns the
 // outcomes by port.
-func (t *portChecker) askOtherHost(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
+func (t *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
 	ports = ports[:min(len(ports), api.MaxTried)]
 	peers := slices.DeleteFunc(slices.Clone(t.mesh.Pool.Members()), func(m gossip.Member) bool {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
@@ -145,8 +146,8 @@ func (t *portChecker) askOtherHost(ctx context.Context, ports []int) (map[int]ap
 	return nil, err
 }
 
-// blockedNote describes the blocked ports for the host's notes.
-func (t *portChecker) blockedNote(blocked []int) string {
+// blockedPortsNote describes the blocked ports for the host's notes.
+func (t *portChecker) blockedPortsNote(blocked []int) string {
 	if len(blocked) == 0 {
 		return ""
 	}
@@ -189,7 +190,7 @@ func (t *portChecker) checkApp(ctx context.Context, app string) map[string]map[s
 		}
 	}
 
-	found, err := t.askOtherHost(ctx, ports)
+	found, err := t.probeFromOtherHost(ctx, ports)
 	out := map[string]map[string]api.PortReach{}
 	for key, l := range copies {
 		out[key.String()] = map[string]api.PortReach{}

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// This file decides the changes of the table "filter" of iptables, which Docker and ufw use too.
+// This file computes the agent's changes to the iptables table "filter", which Docker and ufw use too.
 
 // commentPrefix begins the comment of each iptables rule that the agent adds. The comment identifies the rule, because
 // releases of iptables print the same matches differently.
@@ -57,14 +57,14 @@ type rule struct {
 	text    string // without "-A CHAIN"
 	target  string
 	comment string
-	general bool // it matches all new connections, or all of one protocol
+	general bool // the rule matches all new connections, or all new connections of one protocol
 }
 
 func (r rule) isOurs() bool { return strings.HasPrefix(r.comment, commentPrefix) }
 
 // filter is the parsed iptables table "filter".
 type filter struct {
-	policies map[string]string // of all chains; "-" unless the chain is built in
+	policies map[string]string // default policy by chain name; "-" for a user-defined chain
 	rules    map[string][]rule
 }
 
@@ -164,8 +164,8 @@ func (f filter) insertIndex(others []rule) int {
 }
 
 // changes returns the iptables-restore lines that add the agent's rules to the table, or remove them if need is nil. A chain
-// that accepts everything gets no new rules. It keeps those that it has, so that they are there when its firewall is enabled
-// again.
+// that accepts everything gets no rules, unless it already has rules of the agent. Those are kept for when the firewall is
+// enabled again.
 func (f filter) changes(need *Need) (lines []string) {
 	for _, chain := range builtinChains {
 		all := f.rules[chain]
@@ -215,7 +215,7 @@ func (f filter) advice(need Need, program string) (out []Advice) {
 	_, ufw := f.policies["ufw-user-input"]
 	var sources []netip.Prefix
 	if need.Port != 0 {
-		sources = append(sources, need.allPeers())
+		sources = append(sources, need.prefixCoveringPeers())
 	}
 
 	for _, chain := range builtinChains {
@@ -242,7 +242,7 @@ func (n Need) ufwCommands(chain string) []string {
 	case chain == chainForward:
 		return []string{"ufw route allow in on " + linkPattern, "ufw route allow out on " + linkPattern}
 	case chain == chainInput && n.Port != 0:
-		return []string{"ufw allow in on " + linkPattern, fmt.Sprintf("ufw allow proto udp from %s to any port %d", n.allPeers(), n.Port)}
+		return []string{"ufw allow in on " + linkPattern, fmt.Sprintf("ufw allow proto udp from %s to any port %d", n.prefixCoveringPeers(), n.Port)}
 	case chain == chainInput:
 		return []string{"ufw allow in on " + linkPattern}
 	case n.Port != 0:

@@ -35,7 +35,7 @@ type addedEntries struct {
 // Host manages the firewalls of this network namespace. Its methods must not be called concurrently.
 type Host struct {
 	Dir       string // the agent's data directory
-	Root      string // a view of the file system in which /etc is writable; empty: the agent's own
+	Root      string // root of a file system view in which /etc is writable; empty: the agent's own root
 	Forbidden bool   // the agent may add no rules
 }
 
@@ -75,7 +75,7 @@ func (h Host) Remove(ctx context.Context) error {
 type syncPass struct {
 	Host
 	need    *Need // nil: no copy has a network of its own
-	allowed *Need // the need for which the agent may add rules; nil removes its rules
+	allowed *Need // the traffic for which the agent may add rules; nil removes the agent's rules
 
 	added   addedEntries
 	changed bool
@@ -99,7 +99,7 @@ func (r *syncPass) run(ctx context.Context) error {
 	}
 
 	var errs []error
-	understood := false // iptables can read its table in nftables
+	understood := false // whether the iptables program can read the nftables table "filter"
 	if slices.ContainsFunc(chains, isIPTablesChain) {
 		understood, err = r.syncIPTables(ctx, variantNFT)
 		errs = append(errs, err)
@@ -112,7 +112,7 @@ func (r *syncPass) run(ctx context.Context) error {
 		errs = append(errs, fmt.Errorf("firewalld: %w", err))
 	}
 
-	// Chains that the agent cannot change only get advice.
+	// For blocking chains that the agent cannot change, suggest commands to the user.
 	for _, c := range chains {
 		switch {
 		case r.need == nil:
@@ -120,12 +120,12 @@ func (r *syncPass) run(ctx context.Context) error {
 			r.advice = append(r.advice, Advice{"StrictForwardPorts of firewalld", []string{
 				"sed -i s/^StrictForwardPorts=.*/StrictForwardPorts=no/ /etc/firewalld/firewalld.conf", "firewall-cmd --reload",
 			}})
-		case hookOf(c) != "" && !(understood && isIPTablesChain(c)) && blocksCopies(conn, c):
+		case builtinChainForHook(c) != "" && !(understood && isIPTablesChain(c)) && blocksCopies(conn, c):
 			r.advice = append(r.advice, r.need.nftAdvice(c))
 		}
 	}
 
-	// Once all rules are removed, the record goes too.
+	// Delete recordFile once all of the agent's rules are removed.
 	if err := errors.Join(errs...); err != nil || r.allowed != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (r *syncPass) run(ctx context.Context) error {
 // syncIPTables updates the rules of one iptables variant, and reports whether its program could read the table.
 func (r *syncPass) syncIPTables(ctx context.Context, variant string) (bool, error) {
 	t, err := readIPTables(ctx, variant)
-	if errors.Is(err, exec.ErrNotFound) || err != nil && containsCode(err, "incompatible") { // nft wrote the table
+	if errors.Is(err, exec.ErrNotFound) || err != nil && errorTextContains(err, "incompatible") { // "incompatible" means that nft wrote the table and iptables cannot read it
 		return false, nil
 	}
 	if err != nil || len(t.policies) == 0 {
@@ -171,7 +171,7 @@ func (r *syncPass) syncFirewalld(ctx context.Context, hasTable bool) error {
 	switch {
 	case d != nil:
 		defer d.bus.Close()
-		return r.openFirewalld(ctx, d)
+		return r.syncFirewalldEntries(ctx, d)
 	case r.allowed != nil:
 		return errors.New("its rules are loaded, but it does not answer on D-Bus")
 	}

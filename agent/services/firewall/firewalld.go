@@ -64,14 +64,14 @@ func (d *firewalldClient) callForEntry(ctx context.Context, verb string, e zoneE
 
 // hasEntry reports whether firewalld has an entry. A zone that was deleted has none.
 func (d *firewalldClient) hasEntry(ctx context.Context, e zoneEntry) (has bool, err error) {
-	if err = d.callForEntry(ctx, "query", e).Store(&has); err != nil && containsCode(err, "INVALID_ZONE") {
+	if err = d.callForEntry(ctx, "query", e).Store(&has); err != nil && errorTextContains(err, "INVALID_ZONE") {
 		return false, nil
 	}
 	return has, err
 }
 
-// containsCode reports whether an error of firewalld has one of its codes, which come as text.
-func containsCode(err error, code string) bool { return strings.Contains(err.Error(), code) }
+// errorTextContains reports whether the text of err contains an error code, such as firewalld's INVALID_ZONE.
+func errorTextContains(err error, code string) bool { return strings.Contains(err.Error(), code) }
 
 // newUplinkFinder returns a function that names the interface that leads to another host. To stay fast in a large mesh, the
 // function looks up only the first maxSources hosts, and repeats its last answer for the rest.
@@ -90,9 +90,9 @@ func newUplinkFinder() func(netip.Addr) string {
 	}
 }
 
-// openFirewalld adds the entries that firewalld needs, and removes the agent's entries that are no longer needed. An entry
+// syncFirewalldEntries adds the entries that firewalld needs, and removes the agent's entries that are no longer needed. An entry
 // that already existed counts as the user's, and is never removed.
-func (r *syncPass) openFirewalld(ctx context.Context, d *firewalldClient) error {
+func (r *syncPass) syncFirewalldEntries(ctx context.Context, d *firewalldClient) error {
 	z, err := d.zones(ctx)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (r *syncPass) openFirewalld(ctx context.Context, d *firewalldClient) error 
 
 	var want []zoneEntry
 	if r.allowed != nil {
-		want = withPermanent(z.entries(*r.allowed, r.added.Firewalld, newUplinkFinder()))
+		want = withPermanentEntries(z.entries(*r.allowed, r.added.Firewalld, newUplinkFinder()))
 	} else if r.need != nil {
 		r.advice = append(r.advice, z.advice(*r.need, r.added.Firewalld, newUplinkFinder())...)
 	}
@@ -134,7 +134,7 @@ func (r *syncPass) removeFromStoppedFirewalld(ctx context.Context) error {
 			return nil
 		}
 		_, err := runProgram(ctx, r.Root, "", "firewall-offline-cmd", "--zone="+e.Zone, e.option("remove")+e.Value)
-		if err != nil && (errors.Is(err, exec.ErrNotFound) || containsCode(err, "NOT_ENABLED") || containsCode(err, "INVALID_ZONE")) {
+		if err != nil && (errors.Is(err, exec.ErrNotFound) || errorTextContains(err, "NOT_ENABLED") || errorTextContains(err, "INVALID_ZONE")) {
 			return nil
 		}
 		return err

@@ -28,10 +28,11 @@ type iptables struct {
 	filter
 }
 
-// readIPTables returns exec.ErrNotFound if the host lacks the programs of the variant.
+// readIPTables reads the table "filter" of one iptables variant. It returns exec.ErrNotFound if the variant's programs are
+// not installed.
 func readIPTables(ctx context.Context, variant string) (iptables, error) {
 	t := iptables{program: "iptables-" + variant}
-	if _, err := findProgram(t.program + "-save"); err != nil { // some distributions have one variant, under the plain name
+	if _, err := findProgram(t.program + "-save"); err != nil { // some distributions ship only one variant, named just "iptables"
 		t.program = "iptables"
 		if version, err := runProgram(ctx, "", "", t.program, "-V"); err != nil || strings.Contains(version, "nf_tables") != (variant == variantNFT) {
 			return t, fmt.Errorf("iptables-%s: %w", variant, exec.ErrNotFound)

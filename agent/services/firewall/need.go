@@ -18,9 +18,9 @@ const maxSources = 16
 
 // Need describes the traffic that the firewalls of a host must pass.
 type Need struct {
-	Range netip.Prefix // of all copies
+	Range netip.Prefix // the address range of all copies in the mesh
 	Port  int          // UDP port of the link; 0: there is no link
-	Peers []netip.Addr // the other ends of the link, sorted; not empty with a Port
+	Peers []netip.Addr // sorted addresses of the other hosts on the overlay link; not empty if Port is set
 	// Signed is set if the link authenticates its packets. Its port is then opened to all sources, because a host with
 	// several addresses may send from any of them.
 	Signed bool
@@ -42,10 +42,10 @@ func NeedOf(n *names.Network, host string) Need {
 	return need
 }
 
-// sourceFor returns the source prefix of the rule that opens the link's port for the other host at address peer.
-func (n Need) sourceFor(peer netip.Addr) netip.Prefix {
+// sourcePrefixFor returns the source prefix of the rule that opens the link's port for the other host at address peer.
+func (n Need) sourcePrefixFor(peer netip.Addr) netip.Prefix {
 	if n.Signed || len(n.Peers) > maxSources {
-		return n.allPeers()
+		return n.prefixCoveringPeers()
 	}
 	return netip.PrefixFrom(peer, peer.BitLen())
 }
@@ -53,13 +53,13 @@ func (n Need) sourceFor(peer netip.Addr) netip.Prefix {
 // sources returns the distinct source prefixes from which the link's port must be open.
 func (n Need) sources() (out []netip.Prefix) {
 	for _, peer := range n.Peers {
-		out = append(out, n.sourceFor(peer))
+		out = append(out, n.sourcePrefixFor(peer))
 	}
 	return slices.Compact(out)
 }
 
-// allPeers returns the smallest prefix that contains all addresses from which the other hosts may send.
-func (n Need) allPeers() netip.Prefix {
+// prefixCoveringPeers returns the smallest prefix that contains all addresses from which the other hosts may send.
+func (n Need) prefixCoveringPeers() netip.Prefix {
 	for bits := n.Peers[0].BitLen(); ; bits-- {
 		if p, _ := n.Peers[0].Prefix(bits); bits == 0 || !n.Signed && p.Contains(n.Peers[len(n.Peers)-1]) {
 			return p

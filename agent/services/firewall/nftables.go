@@ -25,9 +25,9 @@ func isIPTablesChain(c *nftables.Chain) bool {
 
 func isFirewalldChain(c *nftables.Chain) bool { return c.Table.Name == "firewalld" }
 
-// hookOf returns the name of the built-in iptables chain (INPUT, FORWARD or OUTPUT) that has the same hook as c. It returns
+// builtinChainForHook returns the name of the built-in iptables chain (INPUT, FORWARD or OUTPUT) that has the same hook as c. It returns
 // "" unless c is an IPv4 filter chain of a program other than ganglion and firewalld.
-func hookOf(c *nftables.Chain) string {
+func builtinChainForHook(c *nftables.Chain) string {
 	if c.Hooknum == nil || c.Type != nftables.ChainTypeFilter || c.Table.Family != nftables.TableFamilyIPv4 && c.Table.Family != nftables.TableFamilyINet ||
 		strings.HasPrefix(c.Table.Name, "ganglion") || strings.HasPrefix(c.Table.Name, "firewalld") {
 		return ""
@@ -39,7 +39,7 @@ func hookOf(c *nftables.Chain) string {
 func blocksCopies(conn *nftables.Conn, c *nftables.Chain) bool {
 	rules, err := conn.GetRules(c.Table, c)
 	closed := c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop || len(rules) > 0 && dropsAll(rules[len(rules)-1].Exprs)
-	return err == nil && closed && !mentionsLinks(conn, rules, map[string]bool{})
+	return err == nil && closed && !mentionsCopyInterfaces(conn, rules, map[string]bool{})
 }
 
 func dropsAll(exprs []expr.Any) bool {
@@ -57,8 +57,8 @@ func dropsAll(exprs []expr.Any) bool {
 	return false
 }
 
-// mentionsLinks reports whether rules, or the sets and chains that they use, mention the copies' interfaces.
-func mentionsLinks(conn *nftables.Conn, rules []*nftables.Rule, seen map[string]bool) bool {
+// mentionsCopyInterfaces reports whether rules, or the sets and chains that they use, mention the copies' interfaces.
+func mentionsCopyInterfaces(conn *nftables.Conn, rules []*nftables.Rule, seen map[string]bool) bool {
 	isLink := func(data []byte) bool { return bytes.HasPrefix(data, []byte(netns.LinkPrefix)) }
 	for _, r := range rules {
 		for _, e := range r.Exprs {
@@ -75,7 +75,7 @@ func mentionsLinks(conn *nftables.Conn, rules []*nftables.Rule, seen map[string]
 				if e.Chain != "" && !seen[e.Chain] {
 					seen[e.Chain] = true
 					inner, _ := conn.GetRules(r.Table, &nftables.Chain{Name: e.Chain})
-					found = mentionsLinks(conn, inner, seen)
+					found = mentionsCopyInterfaces(conn, inner, seen)
 				}
 			}
 			if found {
@@ -90,12 +90,12 @@ func mentionsLinks(conn *nftables.Conn, rules []*nftables.Rule, seen map[string]
 func (n Need) nftAdvice(c *nftables.Chain) Advice {
 	const pattern = `"` + netns.LinkPrefix + `*"`
 	var lines []string
-	switch hookOf(c) {
+	switch builtinChainForHook(c) {
 	case chainForward:
 		lines = []string{"iifname " + pattern, "oifname " + pattern}
 	case chainInput:
 		if lines = []string{"iifname " + pattern + " ct status dnat"}; n.Port != 0 {
-			lines = append(lines, fmt.Sprintf("ip saddr %s udp dport %d", n.allPeers(), n.Port))
+			lines = append(lines, fmt.Sprintf("ip saddr %s udp dport %d", n.prefixCoveringPeers(), n.Port))
 		}
 	case chainOutput:
 		if lines = []string{"oifname " + pattern}; n.Port != 0 {

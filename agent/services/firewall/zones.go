@@ -8,12 +8,11 @@ import (
 	"slices"
 )
 
-// This file decides the entries of firewalld.
+// This file computes the interfaces and rich rules that the agent adds to firewalld's zones.
 //
-// firewalld passes translated connections by itself. It still has to forward what copies send, and
-// only a zone with the target ACCEPT does so. A new zone or policy needs a reload, which would
-// drop the user's runtime rules. So the links join the zone "trusted", and a last rule of that
-// zone closes the host's own ports again.
+// firewalld accepts DNAT connections by itself, but it forwards the copies' outgoing traffic only in a zone with the target
+// ACCEPT. Creating a zone or policy needs a reload, which would drop the user's runtime rules. So the copies' interfaces
+// join the existing zone "trusted", and a final reject rule there keeps copies away from the host's own ports.
 
 const trustedZone = "trusted"
 
@@ -46,7 +45,7 @@ func (e zoneEntry) shellArgs() string {
 
 // zoneAssignments describes how firewalld sorts packets into zones.
 type zoneAssignments struct {
-	defaultZone string                         // the default zone
+	defaultZone string                         // the zone of packets that match no other zone's interfaces or sources
 	active      map[string]map[string][]string // the "interfaces" and "sources" of each zone
 }
 
@@ -81,7 +80,7 @@ func (z zoneAssignments) entries(need Need, added []zoneEntry, uplink func(netip
 		out = append(out, zoneEntry{Zone: trustedZone, Kind: kindRule, Value: fmt.Sprintf("rule priority=32767 family=ipv4 source address=%s reject", need.Range)}, join)
 	}
 	for _, peer := range need.Peers {
-		if e := need.portEntry(z.zoneFor(peer, uplink(peer)), need.sourceFor(peer)); e.Zone != trustedZone && !slices.Contains(out, e) {
+		if e := need.portEntry(z.zoneFor(peer, uplink(peer)), need.sourcePrefixFor(peer)); e.Zone != trustedZone && !slices.Contains(out, e) {
 			out = append(out, e)
 		}
 	}
@@ -92,8 +91,8 @@ func (n Need) portEntry(zone string, from netip.Prefix) zoneEntry {
 	return zoneEntry{Zone: zone, Kind: kindRule, Value: fmt.Sprintf("rule family=ipv4 source address=%s port port=%d protocol=udp accept", from, n.Port)}
 }
 
-// withPermanent returns each runtime entry, followed by the same for the permanent configuration.
-func withPermanent(runtime []zoneEntry) (out []zoneEntry) {
+// withPermanentEntries returns each runtime entry, followed by the same for the permanent configuration.
+func withPermanentEntries(runtime []zoneEntry) (out []zoneEntry) {
 	for _, e := range runtime {
 		permanent := e
 		permanent.Permanent = true
@@ -112,7 +111,7 @@ func (z zoneAssignments) advice(need Need, added []zoneEntry, uplink func(netip.
 	}
 	out = []Advice{{Firewall: "firewalld", Commands: []string{add + forLinks[0].shellArgs(), add + forLinks[1].shellArgs(), reload}}}
 	if need.Port != 0 {
-		port := need.portEntry(z.zoneFor(need.Peers[0], uplink(need.Peers[0])), need.allPeers())
+		port := need.portEntry(z.zoneFor(need.Peers[0], uplink(need.Peers[0])), need.prefixCoveringPeers())
 		out = append(out, Advice{Firewall: "firewalld", Commands: []string{add + port.shellArgs(), reload}})
 	}
 	return out

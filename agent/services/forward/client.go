@@ -27,13 +27,13 @@ var ErrNoCommand = errors.New("no command line is set")
 // Client controls the forwarder process of one data directory. It is not safe for concurrent use.
 type Client struct {
 	Dir     string
-	Command []string // command line of a forwarder (Run), without the directory; empty: none can start
+	Command []string // command line that starts a forwarder, to which Dir is appended; empty: none can start
 	Ended   func()   // called from another goroutine when the forwarder has ended
 
 	conn    net.Conn    // nil: not connected
 	answers chan answer // closed when conn has ended
 	child   *exec.Cmd   // the forwarder, if this process started it
-	sent    []byte      // the routes that the forwarder has
+	sent    []byte      // JSON of the routes that the forwarder last accepted
 }
 
 // Running reports whether a forwarder runs, and connects to it.
@@ -106,7 +106,7 @@ func (c *Client) Close() { c.disconnect(false) }
 func (c *Client) disconnect(kill bool) {
 	if c.conn != nil {
 		c.conn.Close()
-		for range c.answers { // until the reader has ended
+		for range c.answers { // drain the channel until the reading goroutine has ended
 		}
 	}
 	if c.child != nil && kill {

@@ -14,11 +14,11 @@ import (
 
 const (
 	dialTimeout = time.Second
-	dialTries   = 5 // backends that one connection tries
+	dialTries   = 5 // maximum number of backends tried for one client connection
 	// keepAlive is the TCP keep-alive period. It ends a connection to a vanished host within about 15 seconds.
 	keepAlive   = 5 * time.Second
 	udpIdle     = 30 * time.Second
-	maxUDPFlows = 4096 // of one relay
+	maxUDPFlows = 4096 // maximum number of concurrent UDP flows per relay
 	maxDatagram = 64 << 10
 )
 
@@ -69,13 +69,14 @@ func (r *relay) close() {
 	r.setBackends(Route{Exclusive: true})
 }
 
-// setBackends switches to the backends of route, and ends the UDP flows to former backends. For TCP see Route.Exclusive.
+// setBackends switches to the backends of route, and ends the UDP flows to former backends. It aborts their TCP connections
+// only if route.Exclusive is set.
 func (r *relay) setBackends(route Route) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.backends, r.exclusive = route.Backends, route.Exclusive
 	for conn := range r.conns {
-		r.abortExcluded(conn)
+		r.abortIfBackendRemoved(conn)
 	}
 	for client, flow := range r.flows {
 		if !slices.Contains(r.backends, flow.RemoteAddr().(*net.UDPAddr).AddrPort()) {
@@ -85,8 +86,8 @@ func (r *relay) setBackends(route Route) {
 	}
 }
 
-// abortExcluded aborts a connection whose backend is no longer part of an exclusive route. The caller holds r.mu.
-func (r *relay) abortExcluded(conn *net.TCPConn) {
+// abortIfBackendRemoved aborts a connection whose backend is no longer part of an exclusive route. The caller holds r.mu.
+func (r *relay) abortIfBackendRemoved(conn *net.TCPConn) {
 	if r.exclusive && !slices.Contains(r.backends, conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
 		r.conns[conn]()
 	}
@@ -97,7 +98,7 @@ func (r *relay) track(conn *net.TCPConn, abort func()) (forget func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.conns[conn] = abort
-	r.abortExcluded(conn) // the route may have changed during the dial
+	r.abortIfBackendRemoved(conn) // the route may have changed during the dial
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -210,12 +211,12 @@ func (r *relay) flowOf(client netip.AddrPort) *net.UDPConn {
 		return nil
 	}
 	r.flows[client] = flow
-	r.active.Go(func() { r.answerUDP(client, flow) })
+	r.active.Go(func() { r.relayUDPReplies(client, flow) })
 	return flow
 }
 
-// answerUDP passes a backend's datagrams back until the flow is idle, refused or closed.
-func (r *relay) answerUDP(client netip.AddrPort, flow *net.UDPConn) {
+// relayUDPReplies passes a backend's datagrams back until the flow is idle, refused or closed.
+func (r *relay) relayUDPReplies(client netip.AddrPort, flow *net.UDPConn) {
 	buf := make([]byte, maxDatagram)
 	for {
 		n, err := flow.Read(buf)

@@ -14,7 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Command makes the ganglion binary a forwarder. Its second argument is the data directory.
+// Command is the subcommand that runs the ganglion binary as a forwarder. The data directory follows it as the next
+// argument.
 const Command = "forwarder"
 
 // listenPort is the port on which every route listens. It needs no privilege, and lies outside the default port range of

@@ -18,7 +18,7 @@ import (
 // Run runs the forwarder of the data directory dir. It closes ready once its control socket listens, or writes an error to
 // ready. It returns when the agent sends an empty list of routes.
 func Run(dir string, ready io.WriteCloser) error {
-	control, err := listenIn(dir)
+	control, err := listenOnControlSocket(dir)
 	if err != nil {
 		fmt.Fprintln(ready, err)
 		return err
@@ -38,17 +38,17 @@ func Run(dir string, ready io.WriteCloser) error {
 			continue
 		}
 
-		// The last answer follows the removal of the socket: the agent may kill this process or
-		// start another as soon as it has the answer.
+		// Remove the socket before sending the final answer: once the agent has the answer, it may kill this process or
+		// start another forwarder.
 		err = errors.Join(os.Remove(filepath.Join(dir, socketName)), control.Close())
 		_ = json.NewEncoder(conn).Encode(answer{})
 		return errors.Join(err, conn.Close())
 	}
 }
 
-// listenIn creates the control socket in dir, replacing an old one. Only its owner may connect, because a client can
+// listenOnControlSocket creates the control socket in dir, replacing an old one. Only its owner may connect, because a client can
 // redirect traffic.
-func listenIn(dir string) (net.Listener, error) {
+func listenOnControlSocket(dir string) (net.Listener, error) {
 	defer syscall.Umask(syscall.Umask(0o077))
 	l, err := helperproc.Listen(filepath.Join(dir, socketName))
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *server) serveAgent(conn net.Conn) bool {
 		if len(routes) == 0 {
 			return true
 		}
-		_ = json.NewEncoder(conn).Encode(a) // a failure ends the next read
+		_ = json.NewEncoder(conn).Encode(a) // if this write fails, the next read fails too and ends the loop
 	}
 }
 

@@ -33,15 +33,15 @@ type Balancer struct {
 	events       *netlink.Conn // receives other programs' changes of the ruleset
 	needsReplace atomic.Bool   // the kernel's table may differ from the written view
 
-	fallback netip.Addr // see SetFallback
+	fallback netip.Addr // name server for the copies' DNS queries while no agent answers
 
 	conn    *nftables.Conn // nil after a failed transaction
 	written names.View     // the view that was last written; zero if unknown
 	self    netip.Addr
 
-	uplinks  []string      // see Confine
-	network  networkLayout // as last written
-	elements setContents   // as last written
+	uplinks  []string      // interfaces from which only packets for this host or a copy are accepted
+	network  networkLayout // layout of the copies' network as last written to the kernel
+	elements setContents   // contents of the nftables sets as last written to the kernel
 }
 
 // Open returns a Balancer, and changes nothing in the kernel. It fails without nftables or the right to use it, and if
@@ -103,7 +103,7 @@ func (b *Balancer) Close() {
 // returns replaced as true.
 func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err error) {
 	network, want := layoutOf(view, b.uplinks), setContentsOf(view)
-	if network.sources, err = listSources(network.copyRange); err != nil {
+	if network.sources, err = listPolicyRoutedSources(network.copyRange); err != nil {
 		return false, err
 	}
 
@@ -114,7 +114,7 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 		if r.network = network; replaced {
 			deleteTables(c)
 			before, had = names.View{}, setContents{}
-			r.addBase(self)
+			r.addTableAndBaseChains(self)
 			r.addDNS(view.Self, b.fallback)
 		}
 		r.changeServices(before, view)
@@ -125,7 +125,7 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 		return replaced, fmt.Errorf("write nftables table %s: %w", tableName, err)
 	}
 
-	if replaced { // only now: with a route and no table, connections would hang
+	if replaced { // add routes after the table: with a route but no table, connections would hang
 		if err := errors.Join(replaceRoutes(view.Range, self, view.Range != b.written.Range), replaceRules(view.Range, network)); err != nil {
 			b.written = names.View{}
 			return true, err
@@ -183,7 +183,7 @@ func (b *Balancer) commit(build func(*nftables.Conn) error) (err error) {
 		_ = b.conn.CloseLasting()
 	}
 	b.conn, b.written = nil, names.View{}
-	if errno, ok := errors.AsType[unix.Errno](err); ok { // the library reports it once for each message
+	if errno, ok := errors.AsType[unix.Errno](err); ok { // keep one errno: the library repeats it for each netlink message
 		err = errno
 	}
 	if errors.Is(err, unix.EMSGSIZE) || errors.Is(err, unix.ENOBUFS) {

@@ -22,8 +22,8 @@ import (
 // name server. The agent's DNS server renews that element by sending datagrams to itself, because a transaction for each
 // renewal would wake every program that watches the ruleset.
 const (
-	DNSAlive = ""  // the datagram that renews the element
-	DNSGone  = "x" // the datagram that removes it
+	DNSAlive = ""  // payload of the heartbeat datagram that keeps DNS queries going to the agent
+	DNSGone  = "x" // payload of the datagram that signals that the agent's DNS server stops
 
 	// DNSLapse is how long after the last DNSAlive datagram the kernel still sends queries to the agent.
 	DNSLapse = 5 * time.Second
@@ -49,9 +49,9 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 	}
 	alive := &nftables.Set{Table: r.table, Name: "dns-alive", KeyType: nftables.TypeEtherType, Dynamic: true, HasTimeout: true, Timeout: DNSLapse}
 	r.err = cmp.Or(r.err, r.conn.AddSet(alive, nil))
-	element := exprList(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: reg}) // always IPv4; nft cannot print a constant in its place
+	element := exprList(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: reg}) // this key is always IPv4; nft could not print a rule with a constant key
 	gateway := self.Gateway().AsSlice()
-	field := func(offset uint32, value int) []expr.Any { // of the UDP header
+	field := func(offset uint32, value int) []expr.Any { // matches a 16-bit field of the UDP header
 		return append(exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2}), equals(bigEndianUint16(value))...)
 	}
 	to := func(addr []byte, port int) []expr.Any {
@@ -71,13 +71,14 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 			continue
 		}
 		rules = append(rules,
-			slices.Concat(query, fromInternal(), to(gateway, netns.DNSPort)),
+			slices.Concat(query, matchInternalOnlySender(), to(gateway, netns.DNSPort)),
 			slices.Concat(query, element, exprList(&expr.Lookup{SourceRegister: reg, SetName: alive.Name, SetID: alive.ID}), to(gateway, netns.DNSPort)),
 			slices.Concat(query, to(fallback.AsSlice(), 53)))
 	}
 	r.addBaseChain("dns-prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, priorityDNS, rules...)
 
-	// A NAT chain sees only the first packet of a flow. The drop makes each datagram a first one.
+	// A NAT chain sees only the first packet of a flow. Dropping each heartbeat datagram keeps it out of conntrack, so the
+	// chain also sees the next heartbeat.
 	signal := func(payload string, operation uint32) []expr.Any {
 		return slices.Concat(r.loadDaddr(), equals(gateway), matchProtocol(unix.IPPROTO_UDP),
 			field(sourcePort, netns.DNSPort), field(destinationPort, netns.DNSPort), field(udpLength, udpHeader+len(payload)), element,

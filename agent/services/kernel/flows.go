@@ -36,7 +36,7 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 	}
 
 	if len(s.published)+len(s.ranges) > 0 {
-		addrs, _ := netlink.AddrList(nil, unix.AF_INET) // without them, older flows end by their timeout
+		addrs, _ := netlink.AddrList(nil, unix.AF_INET) // on error, flows that predate their published port are left to time out
 		for _, a := range addrs {
 			s.localAddrs = append(s.localAddrs, rtnl.Addr(a.IP))
 		}
@@ -46,9 +46,9 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return s.hostsLeftOpen, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
 	}
-	// destroySocket reaches only clients in the host's network namespace. Prompt the others to send an ACK, which gets a
-	// reset now that the conntrack entry is gone.
-	return s.hostsLeftOpen, sendPrompts(s.ended)
+	// destroySocket reaches only clients in the host's network namespace. Make clients in other namespaces send an ACK,
+	// which is answered with a reset now that the conntrack entry is gone.
+	return s.hostsLeftOpen, provokeClientACKs(s.ended)
 }
 
 // staleFlowFilter selects the conntrack entries that one call of EndFlows deletes.
@@ -96,7 +96,7 @@ func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	case tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT:
 		return false
 	case slices.Contains(s.deadHosts, host), !selected.Keeps(backend):
-		s.ended = append(s.ended, f) // a client that only reads would wait for ever
+		s.ended = append(s.ended, f) // reset the client too: one that only reads would otherwise wait for ever
 		_ = destroySocket(netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort), service)
 		return true
 	case !slices.Contains(s.hostsLeftOpen, host):
@@ -105,7 +105,8 @@ func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return false
 }
 
-// isStale reports whether the table is responsible for a flow to address to, and would no longer send it to backend.
+// isStale reports whether a flow's destination is a service address or published port that the nftables table would no
+// longer translate to backend.
 func (s *staleFlowFilter) isStale(to, backend netip.AddrPort, proto byte) bool {
 	has := func(backends []names.Backend, at netip.AddrPort) bool {
 		return slices.ContainsFunc(backends, func(b names.Backend) bool { return b.Addr == at })
@@ -131,7 +132,7 @@ func (s *staleFlowFilter) isStale(to, backend netip.AddrPort, proto byte) bool {
 		}
 	}
 
-	if to == backend { // a flow that is older than its published port would never arrive
+	if to == backend { // no NAT: a flow that began before its port was published would never reach a copy
 		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.localAddrs, to.Addr())
 	}
 	return s.view.Network.Range.Contains(backend.Addr()) && !has(backends, backend)

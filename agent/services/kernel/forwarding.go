@@ -19,22 +19,23 @@ import (
 // Forwarding turns on IP forwarding for individual interfaces, which copies need to reach other networks. It leaves the
 // global ip_forward alone, because dockerd closes the host's FORWARD chain only if it finds that setting off.
 type Forwarding struct {
-	// File is the path of a list of the interfaces that did not forward before, so that a later agent restricts them too.
+	// File is the path of a file that lists the host interfaces on which the agent has turned forwarding on. A later agent
+	// reads it, and also limits their forwarding to the copies' traffic.
 	File string
 }
 
 // ForwardingPlan names the network interfaces on which IP forwarding is to be turned on.
 type ForwardingPlan struct {
-	// Uplinks are the host's own interfaces that forward only for copies, including those that were turned on earlier. A
-	// host with ip_forward set is a router, and has none.
+	// Uplinks are the host interfaces that may forward only the copies' traffic, including those whose forwarding was turned
+	// on earlier. The list is empty if ip_forward is set, because the host is then a router.
 	Uplinks  []string
 	toEnable []string
 }
 
-// Plan finds the links that do not forward, and records the uplinks. After an error the plan still
-// has the uplinks that were recorded before.
+// Plan finds the network interfaces whose IP forwarding is off, and records the host's uplinks among them in f.File. After
+// an error the plan still lists the uplinks that were recorded before.
 func (f Forwarding) Plan() (ForwardingPlan, error) {
-	before, _ := os.ReadFile(f.File) // missing: none yet
+	before, _ := os.ReadFile(f.File) // a missing file means that no uplink was recorded yet
 	uplinks := strings.Fields(string(before))
 	router, off, err := listNonForwardingLinks()
 	if err != nil {
@@ -62,7 +63,8 @@ func (f Forwarding) Plan() (ForwardingPlan, error) {
 // TurnOn enables IP forwarding on the planned interfaces. Call it after the table restricts the uplinks (Balancer.Confine).
 func (p ForwardingPlan) TurnOn() error { return setForwarding(p.toEnable, "1") }
 
-// Restore undoes TurnOn.
+// Restore turns IP forwarding off again on the interfaces listed in f.File, unless the host has ip_forward set, and deletes
+// that file.
 func (f Forwarding) Restore() error {
 	text, err := os.ReadFile(f.File)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -119,7 +121,7 @@ func listNonForwardingLinks() (router bool, off []string, err error) {
 		case index == allLinks:
 			router = on
 		case index > loopbackIndex && !on:
-			if link, err := net.InterfaceByIndex(index); err == nil { // else it is gone
+			if link, err := net.InterfaceByIndex(index); err == nil { // an error means that the interface was deleted meanwhile
 				off = append(off, link.Name)
 			}
 		}

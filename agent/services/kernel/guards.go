@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// guardRules returns the routing rules that keep copies isolated while the nftables table is missing: only a packet that the
+// isolationRoutingRules returns the routing rules that keep copies isolated while the nftables table is missing: only a packet that the
 // table has marked, or that the host itself sends, finds a route to a copy. The copies' interfaces use reverse-path
 // filtering, so without the table copies also reach no other network, nor the host's loopback.
-func guardRules(copies netip.Prefix) []netlink.Rule {
+func isolationRoutingRules(copies netip.Prefix) []netlink.Rule {
 	if !copies.IsValid() {
 		return nil
 	}
@@ -27,5 +27,5 @@ func guardRules(copies netip.Prefix) []netlink.Rule {
 	return rules
 }
 
-// firstGuardPriority is the priority of the first of the four guardRules. The last one comes right before rulePriority.
+// firstGuardPriority is the priority of the first of the four isolationRoutingRules. The last one comes right before rulePriority.
 const firstGuardPriority = rulePriority - 4

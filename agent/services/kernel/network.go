@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// passMark is the packet mark bit that the routing rules require before they forward a packet to a copy. markFinal uses
+	// passMark is the packet mark bit that the routing rules require before they forward a packet to a copy. markNoRetry uses
 	// the same bit in the connection mark. Tailscale, Calico, Cilium, kube-proxy and CNI use other bits.
 	passMark = 0x1000
 
-	priorityGuard   = -310 // before conntrack
-	priorityIsolate = -120 // after conntrack, before translation
-	priorityAdmit   = -40  // after translation
+	priorityGuard   = -310 // anti-spoofing chains, which run before conntrack
+	priorityIsolate = -120 // isolation chains, which run after conntrack and before destination NAT
+	priorityAdmit   = -40  // the chain that marks permitted packets, which runs after destination NAT
 	priorityForward = -10
 
 	chainRefuse = "refuse"
@@ -39,8 +39,8 @@ type networkLayout struct {
 	port            int  // UDP port of the link between hosts
 	unauthenticated bool // the link does not authenticate its packets
 	uplinks         []string
-	usesFinalMark   bool           // chains may use markFinal
-	sources         []netip.Prefix // see listSources
+	usesFinalMark   bool           // chains may mark connections whose refusal must reach the client (markNoRetry)
+	sources         []netip.Prefix // source prefixes for which the host has its own routing rules
 }
 
 func layoutOf(view names.View, uplinks []string) networkLayout {
@@ -56,8 +56,8 @@ func (l networkLayout) equal(o networkLayout) bool {
 
 func (l networkLayout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
 
-// addNetwork adds the sets and chains for copies with a network of their own that do not depend on
-// apps. DESIGN.md of package services follows a packet through them.
+// addNetwork adds the app-independent nftables sets and chains for copies that have their own network. DESIGN.md of package
+// services follows a packet through them.
 func (r *ruleset) addNetwork() {
 	if !r.network.copyRange.IsValid() {
 		return
@@ -72,20 +72,20 @@ func (r *ruleset) addNetwork() {
 	}
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(setSame), same))
 	r.addRegularChain(chainRefuse,
-		markFinal(),
+		markNoRetry(),
 		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
 		exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
 
 	r.addSpoofGuard()
 	r.addLinkGuard()
 	r.addIsolation()
-	r.addAdmission()
-	r.addForward()
+	r.addPassMarkChains()
+	r.addForwardChain()
 
 	r.addRegularChain(chainRanges)
 	r.addRegularChain("published",
-		slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), loadProtoPort(firstWord+1), verdictOf(setBound)),
-		slices.Concat(loadProtoPort(firstWord), verdictOf(setPublished)),
+		slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), loadProtoPort(firstWord+1), applyVerdictMap(setBound)),
+		slices.Concat(loadProtoPort(firstWord), applyVerdictMap(setPublished)),
 		goTo(chainRanges))
 
 	toGateway := []expr.Any{
@@ -94,14 +94,14 @@ func (r *ruleset) addNetwork() {
 	}
 	r.addRegularChain("to-copies",
 		slices.Concat(matchLocalAddr(&expr.Fib{FlagSADDR: true}), toGateway),
-		slices.Concat([]expr.Any{loadAddr(firstWord, saddrOffset), loadAddr(firstWord+1, daddrOffset)}, memberOf(setSame), toGateway),
+		slices.Concat([]expr.Any{loadAddr(firstWord, saddrOffset), loadAddr(firstWord+1, daddrOffset)}, matchSetMember(setSame), toGateway),
 		slices.Concat(matchLinkName(expr.MetaKeyOIFNAME, expr.CmpOpEq, netns.MeshLink), addrIn(saddrOffset, expr.CmpOpNeq, r.network.copyRange), toGateway))
 }
 
 // addSpoofGuard adds the chains that drop packets whose addresses cannot occur on the interface that they came from.
 func (r *ruleset) addSpoofGuard() {
 	r.addRegularChain("from-copies",
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), drop()), // their interfaces have route_localnet set
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), drop()), // the copies' interfaces have route_localnet set, so the kernel would allow this
 		slices.Concat(exprList(&expr.Fib{Register: reg, FlagSADDR: true, FlagIIF: true, ResultOIF: true}), equals(nativeUint32(0)), drop()))
 	r.addBaseChain("guard-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityGuard,
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), goTo("from-copies")),
@@ -120,51 +120,51 @@ func (r *ruleset) addLinkGuard() {
 	}
 }
 
-// addIsolation adds the chains that refuse connections from this host's copies to apps in other networks, and from apps with
-// only internal networks to anything outside those.
+// addIsolation adds the chains that isolate app networks. They refuse connections from this host's copies to apps in other
+// networks. An app whose networks are all internal also cannot connect to the outside.
 func (r *ruleset) addIsolation() {
 	r.addRegularChain("isolate",
-		slices.Concat(r.loadDaddr(), equals(r.network.gateway().AsSlice()), fromInternal(), goTo(chainRefuse)),
+		slices.Concat(r.loadDaddr(), equals(r.network.gateway().AsSlice()), matchInternalOnlySender(), goTo(chainRefuse)),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, netip.PrefixFrom(r.network.block.Addr(), 31)), accept()), // resolver and gateway
-		slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}, loadAddr(firstWord+1, daddrOffset)}, memberOf(setRefers), accept()),
-		slices.Concat(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), verdictOf(setSenders)),
+		slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}, loadAddr(firstWord+1, daddrOffset)}, matchSetMember(setRefers), accept()),
+		slices.Concat(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), applyVerdictMap(setSenders)),
 		goTo(chainRefuse))
 	r.addBaseChain("isolate-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityIsolate,
 		slices.Concat(matchCtState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
-		slices.Concat(matchCtState(expr.CtStateBitINVALID), drop()), // it would stay untranslated, and get a reset
-		r.answerProbes(),
+		slices.Concat(matchCtState(expr.CtStateBitINVALID), drop()), // an invalid packet would skip NAT and be answered with a reset
+		r.probeResetRule(),
 		slices.Concat(matchLinkName(expr.MetaKeyIIFNAME, expr.CmpOpEq, netns.MeshLink), accept()),
-		slices.Concat(matchDestPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not write into the link
+		slices.Concat(matchDestPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not inject packets into the tunnel between hosts
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.serviceRange), goTo("isolate")),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), goTo("isolate")),
-		slices.Concat(fromInternal(), goTo(chainRefuse)))
+		slices.Concat(matchInternalOnlySender(), goTo(chainRefuse)))
 }
 
-// fromInternal matches the packets of copies whose networks are all internal.
-func fromInternal() []expr.Any {
-	return append(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), memberOf(setInternal)...)
+// matchInternalOnlySender matches the packets of copies whose networks are all internal.
+func matchInternalOnlySender() []expr.Any {
+	return append(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), matchSetMember(setInternal)...)
 }
 
-// addAdmission adds the chains that set passMark on the packets that may be routed to or from copies; see guardRules.
-func (r *ruleset) addAdmission() {
+// addPassMarkChains adds the chains that set passMark on the packets that may be routed to or from copies; see isolationRoutingRules.
+func (r *ruleset) addPassMarkChains() {
 	r.addBaseChain("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit, append(r.markSources(),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), markPacket(), accept()),
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
-		// An app on the host's loopback could not answer.
+		// Refuse new connections to the host's loopback: an app there could not answer a copy.
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), matchCtState(expr.CtStateBitNEW), goTo(chainRefuse)),
 		markPacket())...)
 	r.addBaseChain("admit-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityIsolate,
 		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, loopbackRange), compareDNATBit(expr.CmpOpNeq), markPacket()))
 }
 
-// addForward adds the forward chain. It lets other networks reach only published ports, and keeps the host from acting as
+// addForwardChain adds the forward chain. It lets other networks reach only published ports, and keeps the host from acting as
 // their router.
-func (r *ruleset) addForward() {
+func (r *ruleset) addForwardChain() {
 	var leaving [][]expr.Any
 	for _, name := range r.network.uplinks {
 		from := matchLinkName(expr.MetaKeyIIFNAME, expr.CmpOpEq, name)
-		if l, err := netlink.LinkByName(name); err == nil && l.Type() == "bridge" { // br_netfilter shows its frames here
+		if l, err := netlink.LinkByName(name); err == nil && l.Type() == "bridge" { // with br_netfilter, frames within a bridge pass this chain too; do not drop them
 			from = append(from, matchLinkName(expr.MetaKeyOIFNAME, expr.CmpOpNeq, name)...)
 		}
 		leaving = append(leaving, slices.Concat(from, compareDNATBit(expr.CmpOpEq), drop()))
@@ -180,7 +180,7 @@ func (r *ruleset) addForward() {
 		slices.Concat(matchCtState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), accept()), // the sender's host has already applied the isolation rules
 		slices.Concat(matchOurLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), goTo("leaving")),
-		slices.Concat(r.wasToService(), goTo(chainRefuse)),
+		slices.Concat(r.matchServiceConnection(), goTo(chainRefuse)),
 		slices.Concat(compareDNATBit(expr.CmpOpEq), goTo(chainRefuse)))
 }
 
@@ -207,14 +207,14 @@ func (r *ruleset) sourceNATRules() [][]expr.Any {
 	}
 }
 
-// markFinal returns expressions that mark a connection so that a refusal reaches the client. Without the mark, retryRefused
-// drops the refusal and the client hangs.
-func markFinal() []expr.Any {
+// markNoRetry returns expressions that mark a connection so that a TCP reset that refuses it reaches the client. Without the
+// mark, the dropRefusalRule rule drops the reset, and the client keeps retrying.
+func markNoRetry() []expr.Any {
 	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setPassMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
 }
 
-// notFinal matches the connections that markFinal has not marked.
-func (r *ruleset) notFinal() []expr.Any {
+// matchRetryable matches the connections that markNoRetry has not marked.
+func (r *ruleset) matchRetryable() []expr.Any {
 	if !r.network.usesFinalMark {
 		return nil
 	}
@@ -290,13 +290,13 @@ func setPassMark() expr.Any {
 	return &expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: nativeUint32(^uint32(passMark)), Xor: nativeUint32(passMark)}
 }
 
-// memberOf matches if the named set contains the key that was loaded into the registers from firstWord on.
-func memberOf(set string) []expr.Any {
+// matchSetMember matches if the named set contains the key that was loaded into the registers from firstWord on.
+func matchSetMember(set string) []expr.Any {
 	return exprList(&expr.Lookup{SourceRegister: firstWord, SetName: set})
 }
 
-// verdictOf looks up the key in the registers from firstWord on in the named verdict map, and applies that verdict.
-func verdictOf(set string) []expr.Any {
+// applyVerdictMap looks up the key in the registers from firstWord on in the named verdict map, and applies that verdict.
+func applyVerdictMap(set string) []expr.Any {
 	return exprList(&expr.Lookup{SourceRegister: firstWord, IsDestRegSet: true, SetName: set})
 }
 

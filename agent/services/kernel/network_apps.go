@@ -16,28 +16,29 @@ import (
 )
 
 // Names of the nftables sets and maps for copies with a network of their own. In addition, each app network has a set of its
-// addresses (setOfNetwork), and each app with such copies has a chain (reachChain).
+// addresses (networkSetName), and each app with such copies has a chain (isolationChainName).
 const (
-	setSenders   = "senders"   // from the device group of an app's links to its reachChain
+	setSenders   = "senders"   // maps the device group of an app's interfaces to the app's isolation chain
 	setInternal  = "internal"  // the device groups of the apps that have only internal networks
-	setRefers    = "refers"    // a device group, and a service address that the app refers to
-	setPublished = "published" // from a protocol and port to the chain that publishes it
-	setBound     = "bound"     // the same, for a port at one address
+	setRefers    = "refers"    // pairs of an app's device group and a service address that the app refers to
+	setPublished = "published" // maps the protocol and number of a published port to its app's chain
+	setBound     = "bound"     // like setPublished, for ports that are published on one address only
 	setSame      = "same"      // pairs (a, a) for each address of the block, to match hairpin traffic
-	setHosts     = "hosts"     // the addresses of the hosts of the link
+	setHosts     = "hosts"     // the addresses of all hosts on the overlay link
 )
 
-// setOfNetwork returns the name of the nftables set with the addresses of an app network. Unusual names are hashed, because
-// a set of apps may have any name, and nft must be able to read the name back.
-func setOfNetwork(id names.NetworkID) string {
+// networkSetName returns the name of the nftables set that holds the addresses of an app network. Only the default network of
+// a project with a plain name gets a readable name. Other names are hashed, because a project may have any name, and nft
+// must be able to parse the result.
+func networkSetName(id names.NetworkID) string {
 	if id.Name == intent.DefaultNetwork && intent.CheckName(id.Set) == nil {
 		return "set-" + id.Set
 	}
 	return fmt.Sprintf("set_%.16x", sha256.Sum256(fmt.Append(nil, id.External, " "+id.Name+" "+id.Set)))
 }
 
-// reachChain returns the name of the chain that decides where an app's copies may connect to.
-func reachChain(s names.Service) string { return "reach-" + s.App }
+// isolationChainName returns the name of the chain that decides where an app's copies may connect to.
+func isolationChainName(s names.Service) string { return "reach-" + s.App }
 
 func (r *ruleset) setNamed(name string) *nftables.Set {
 	key := []nftables.SetDatatype{nftables.TypeIPAddr}
@@ -66,8 +67,8 @@ func (r *ruleset) setNamed(name string) *nftables.Set {
 
 // setContents are the nftables sets and set elements that depend on the apps.
 type setContents struct {
-	sets   map[string]bool       // names of the sets of app networks
-	chains map[setElement]string // the chain that each element leads to; empty in a plain set
+	sets   map[string]bool       // names of the nftables sets that hold the addresses of app networks
+	chains map[setElement]string // target chain of each verdict map element; "" for an element of a plain set
 }
 
 type setElement struct{ set, key string }
@@ -92,9 +93,9 @@ func setContentsOf(view names.View) setContents {
 			continue
 		}
 		for _, id := range s.Networks {
-			e.sets[setOfNetwork(id)] = true
+			e.sets[networkSetName(id)] = true
 		}
-		if add(setSenders, reachChain(s), nativeUint32(uint32(s.Sender))); s.Internal {
+		if add(setSenders, isolationChainName(s), nativeUint32(uint32(s.Sender))); s.Internal {
 			add(setInternal, "", nativeUint32(uint32(s.Sender)))
 		}
 		for _, addr := range s.Refers {
@@ -104,7 +105,7 @@ func setContentsOf(view names.View) setContents {
 
 	for _, s := range view.Services {
 		for _, id := range s.Networks {
-			if set := setOfNetwork(id); e.sets[set] {
+			if set := networkSetName(id); e.sets[set] {
 				for _, addr := range append([]netip.Addr{s.Addr}, s.Own...) {
 					add(set, "", addr.AsSlice())
 				}
@@ -113,9 +114,9 @@ func setContentsOf(view names.View) setContents {
 		for _, p := range publishedPorts(s) {
 			for _, proto := range protocolsOf(p) {
 				if key := append([]byte{proto, 0, 0, 0}, portField(p.Publish.Port())...); p.Publish.Addr().IsUnspecified() {
-					add(setPublished, publishChain(s), key)
+					add(setPublished, publishedChainName(s), key)
 				} else {
-					add(setBound, publishChain(s), p.Publish.Addr().AsSlice(), key)
+					add(setBound, publishedChainName(s), p.Publish.Addr().AsSlice(), key)
 				}
 			}
 		}
@@ -133,7 +134,7 @@ func publishedPorts(s names.Service) (ports []names.Port) {
 	return ports
 }
 
-func publishChain(s names.Service) string { return "publish-" + s.App }
+func publishedChainName(s names.Service) string { return "publish-" + s.App }
 
 // changeNetwork queues the changes of app networks and published ports from one view to the next. A map element must be
 // deleted before its chain is deleted, and added after its chain is added.
@@ -148,17 +149,17 @@ func (r *ruleset) changeNetwork(before, next names.View, had, want setContents) 
 			r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(name), nil))
 		}
 	}
-	r.changeReach(before, next)
+	r.updateIsolationChains(before, next)
 	for name := range had.sets {
 		if !want.sets[name] {
 			r.conn.DelSet(r.setNamed(name))
 		}
 	}
 
-	r.changeRanges(rangesOf(before), rangesOf(next))
+	r.updatePortRanges(rangesOf(before), rangesOf(next))
 	for _, old := range before.Services {
 		if s, _ := next.Service(old.App); len(publishedPorts(old)) > 0 && len(publishedPorts(s)) == 0 {
-			r.deleteChain(publishChain(old))
+			r.deleteChain(publishedChainName(old))
 		}
 	}
 	for _, s := range next.Services {
@@ -170,28 +171,29 @@ func (r *ruleset) changeNetwork(before, next names.View, had, want setContents) 
 	r.changeElements(want, had, r.conn.SetAddElements)
 }
 
-// changeReach rewrites the reachChain of each app whose networks have changed. The chain and the sets of unchanged networks
+// updateIsolationChains rewrites the isolationChainName of each app whose networks have changed. The chain and the sets of unchanged networks
 // are kept, so no connection to those networks is refused meanwhile.
-func (r *ruleset) changeReach(before, next names.View) {
+func (r *ruleset) updateIsolationChains(before, next names.View) {
 	for _, old := range before.Services {
 		if s, _ := next.Service(old.App); old.Sender != 0 && s.Sender == 0 {
-			r.deleteChain(reachChain(old))
+			r.deleteChain(isolationChainName(old))
 		}
 	}
 	for _, s := range next.Services {
 		if old, _ := before.Service(s.App); s.Sender == 0 || old.Sender != 0 && slices.Equal(old.Networks, s.Networks) {
 			continue
 		}
-		chain := r.conn.AddChain(&nftables.Chain{Name: reachChain(s), Table: r.table})
+		chain := r.conn.AddChain(&nftables.Chain{Name: isolationChainName(s), Table: r.table})
 		r.conn.FlushChain(chain)
 		for _, id := range s.Networks {
-			r.addRules(chain, slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), memberOf(setOfNetwork(id)), accept()))
+			r.addRules(chain, slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), matchSetMember(networkSetName(id)), accept()))
 		}
 		r.addRules(chain, goTo(chainRefuse))
 	}
 }
 
-// changeElements calls change for the elements that are in these but not in others, in batches per set.
+// changeElements calls change, in batches per nftables set, for each element of the first argument that is missing or
+// different in the second.
 func (r *ruleset) changeElements(these, others setContents, change func(*nftables.Set, []nftables.SetElement) error) {
 	bySet := map[string][]nftables.SetElement{}
 	for e, chain := range these.chains {
@@ -213,7 +215,7 @@ func (r *ruleset) changeElements(these, others setContents, change func(*nftable
 
 // writePublishChain writes the chain of an app's published ports.
 func (r *ruleset) writePublishChain(view names.View, s names.Service) {
-	chain := r.conn.AddChain(&nftables.Chain{Name: publishChain(s), Table: r.table})
+	chain := r.conn.AddChain(&nftables.Chain{Name: publishedChainName(s), Table: r.table})
 	r.conn.FlushChain(chain)
 	r.addRules(chain, markPacket()) // the first packet from 127.0.0.1 is routed again right after this chain
 	for _, p := range publishedPorts(s) {

@@ -27,15 +27,15 @@ func Prompt(prefix netip.Prefix) error {
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list conntrack entries: %w", err)
 	}
-	return sendPrompts(slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
+	return provokeClientACKs(slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
 		tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
 		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !prefix.Contains(rtnl.Addr(f.Forward.DstIP))
 	}))
 }
 
-// sendPrompts sends the client of each flow a SYN that makes it answer with an ACK; see Prompt. All flows must have the same
+// provokeClientACKs sends the client of each flow a SYN that makes it answer with an ACK; see Prompt. All flows must have the same
 // address family.
-func sendPrompts(flows []*netlink.ConntrackFlow) error {
+func provokeClientACKs(flows []*netlink.ConntrackFlow) error {
 	if len(flows) == 0 {
 		return nil
 	}
@@ -46,7 +46,8 @@ func sendPrompts(flows []*netlink.ConntrackFlow) error {
 	}
 	defer unix.Close(fd)
 
-	// Older kernels answer only about 1,000 prompts a second. Shuffle, so that repeated calls reach different connections.
+	// Older kernels answer only about 1,000 of these SYNs a second. Shuffle, so that repeated calls reach different
+	// connections.
 	rand.Shuffle(len(flows), func(i, j int) { flows[i], flows[j] = flows[j], flows[i] })
 	for _, f := range flows {
 		client := netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort)
@@ -54,7 +55,7 @@ func sendPrompts(flows []*netlink.ConntrackFlow) error {
 		if client.Addr().Is4() {
 			to = &unix.SockaddrInet4{Addr: client.Addr().As4()}
 		}
-		packet := promptPacket(netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort), client)
+		packet := buildSYNACKPacket(netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort), client)
 		if failed := unix.Sendto(fd, packet, unix.MSG_DONTWAIT, to); failed != nil {
 			err = cmp.Or(err, fmt.Errorf("send to client %s: %w", client, failed))
 		}
@@ -62,8 +63,8 @@ func sendPrompts(flows []*netlink.ConntrackFlow) error {
 	return err
 }
 
-// promptPacket returns an IP packet with an empty TCP segment that has SYN, ACK and no window.
-func promptPacket(from, to netip.AddrPort) []byte {
+// buildSYNACKPacket returns an IP packet with an empty TCP segment that has SYN, ACK and no window.
+func buildSYNACKPacket(from, to netip.AddrPort) []byte {
 	const tcpSize, hops = 20, 64
 	tcp := make([]byte, tcpSize)
 	binary.BigEndian.PutUint16(tcp, from.Port())

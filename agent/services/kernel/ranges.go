@@ -13,17 +13,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// chainRanges has one rule for each published range and protocol.
+// chainRanges names the nftables chain with the rules for each published port range and protocol.
 const chainRanges = "ranges"
 
 // portRange is a published range of ports. It leads to a single copy, because the protocols that need ranges negotiate the
 // port over another connection to the same copy.
 type portRange struct {
-	at        netip.AddrPort // its first port
+	at        netip.AddrPort // the host address and first port at which the range is published
 	count     int
 	protocols string
-	to        netip.AddrPort // the first port of the copy; not valid: there is no copy
-	busy      []int          // see names.Port
+	to        netip.AddrPort // the copy's address and first port; invalid if there is no copy
+	busy      []int          // ports of the range that host programs use, and that are not forwarded
 }
 
 func rangesOf(view names.View) (list []portRange) {
@@ -35,7 +35,7 @@ func rangesOf(view names.View) (list []portRange) {
 			r := portRange{at: p.Publish, count: p.Count, protocols: string(protocolsOf(p)), busy: p.Busy}
 			if backends := view.Published(p); len(backends) > 0 {
 				r.to = backends[0].Addr
-				r.count = min(r.count, math.MaxUint16+1-int(r.to.Port())) // an earlier version may have another static port
+				r.count = min(r.count, math.MaxUint16+1-int(r.to.Port())) // stay within port 65535: a copy of an older version may use another static port
 			}
 			list = append(list, r)
 		}
@@ -47,8 +47,8 @@ func (p portRange) equal(o portRange) bool {
 	return p.at == o.at && p.count == o.count && p.protocols == o.protocols && p.to == o.to && slices.Equal(p.busy, o.busy)
 }
 
-// backendFor returns the copy's address and port to which a packet for the host address to is sent. ok is false if the range
-// does not cover to.
+// backendFor maps a destination address and port on the host to the copy's address and port. ok is false if the published
+// range does not cover that destination.
 func (p portRange) backendFor(to netip.AddrPort, proto byte) (backend netip.AddrPort, ok bool) {
 	offset := int(to.Port()) - int(p.at.Port())
 	if offset < 0 || offset >= p.count || !slices.Contains([]byte(p.protocols), proto) || slices.Contains(p.busy, int(to.Port())) {
@@ -75,8 +75,8 @@ func shiftMapsOf(list []portRange) map[string]portRange {
 	return byName
 }
 
-// changeRanges writes the chain of the ranges, if they have changed.
-func (r *ruleset) changeRanges(before, next []portRange) {
+// updatePortRanges rewrites the nftables chain of the published port ranges if they have changed.
+func (r *ruleset) updatePortRanges(before, next []portRange) {
 	if slices.EqualFunc(before, next, portRange.equal) {
 		return
 	}

@@ -23,9 +23,9 @@ const (
 
 func sourceMark(i int) uint32 { return uint32(i+1) << sourceShift }
 
-// sourceOf returns the source of another program's rule that chooses a table by addresses alone.
-// For other rules it returns the zero Prefix.
-func sourceOf(r netlink.Rule) netip.Prefix {
+// ruleSourcePrefix returns the source prefix of another program's routing rule, if the rule selects a routing table by addresses
+// alone. Otherwise it returns the zero Prefix.
+func ruleSourcePrefix(r netlink.Rule) netip.Prefix {
 	if r.Family != unix.AF_INET || r.Table == 0 || r.Invert || r.Mask != nil || r.Tos != 0 || r.IifName != "" || r.OifName != "" ||
 		r.IPProto != 0 || r.Sport != nil || r.Dport != nil || r.UIDRange != nil {
 		return netip.Prefix{}
@@ -33,15 +33,15 @@ func sourceOf(r netlink.Rule) netip.Prefix {
 	return rtnl.Prefix(r.Src).Masked()
 }
 
-// listSources returns the source prefixes for which the host has routing rules of its own, the narrowest first. It leaves
+// listPolicyRoutedSources returns the source prefixes for which the host has routing rules of its own, the narrowest first. It leaves
 // out those that overlap the range of copies, because their rules already match the replies.
-func listSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
+func listPolicyRoutedSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
 	if !copies.IsValid() {
 		return nil, nil
 	}
 	rules, err := listRules()
 	for _, r := range rules {
-		if s := sourceOf(r); s.IsValid() && !s.Overlaps(copies) && len(sources) < maxSources && !slices.Contains(sources, s) {
+		if s := ruleSourcePrefix(r); s.IsValid() && !s.Overlaps(copies) && len(sources) < maxSources && !slices.Contains(sources, s) {
 			sources = append(sources, s)
 		}
 	}
@@ -50,16 +50,16 @@ func listSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
 }
 
 // replyRules returns duplicates of the host's source-based routing rules that match on a packet mark instead. A host rule
-// that comes before guardRules would also send packets for copies to its uplink, so replyRules adds a rule that skips it.
+// that comes before isolationRoutingRules would also send packets for copies to its uplink, so replyRules adds a rule that skips it.
 func replyRules(present []netlink.Rule, network networkLayout) (rules []netlink.Rule) {
 	for _, r := range present {
-		from := sourceOf(r)
+		from := ruleSourcePrefix(r)
 		if !slices.Contains(network.sources, from) {
 			continue
 		}
 		if r.Priority > 0 && r.Priority < firstGuardPriority {
 			skip := ruleTo(network.copyRange, r.Priority-1)
-			skip.Goto = firstGuardPriority // with the same source, "ip rule del from" would delete it in place of the user's
+			skip.Goto = firstGuardPriority // no source here, or "ip rule del from" would delete this rule instead of the user's
 			rules = append(rules, skip)
 		}
 

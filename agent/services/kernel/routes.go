@@ -39,13 +39,13 @@ func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) erro
 	return nil
 }
 
-// isRouted reports whether connections to the range take the route with the source self.
+// isRouted reports whether the kernel routes the service range to lo, with self as the source address.
 func isRouted(prefix netip.Prefix, self netip.Addr) bool {
 	found, err := netlink.RouteGet(prefix.Addr().Next().AsSlice())
 	return err == nil && len(found) == 1 && found[0].LinkIndex == loopbackIndex && rtnl.Addr(found[0].Src) == self
 }
 
-// removeRoutes removes the routes of this package, except those of keep.
+// removeRoutes removes the routes that this package has added, except those whose destination is keep.
 func removeRoutes(keep netip.Prefix) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopbackIndex}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
 	errs := []error{rtnl.Uninterrupted(err)}

@@ -48,7 +48,7 @@ func lacksPolicyRouting(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT)
 }
 
-// InUse reports whether an agent has set up this range of services or copies since the host booted.
+// InUse reports whether an agent has set up prefix as the address range of services or of copies since the host booted.
 func InUse(prefix netip.Prefix) bool {
 	rules, _ := listRules()
 	return slices.ContainsFunc(rules, func(r netlink.Rule) bool { return isOurRule(r) && rtnl.Prefix(r.Dst) == prefix })
@@ -62,7 +62,7 @@ func replaceRules(services netip.Prefix, network networkLayout) error {
 		return err
 	}
 
-	want := append(guardRules(network.copyRange), replyRules(present, network)...)
+	want := append(isolationRoutingRules(network.copyRange), replyRules(present, network)...)
 	if services.IsValid() {
 		r := ruleTo(services, rulePriority)
 		r.Table = unix.RT_TABLE_MAIN
@@ -82,7 +82,7 @@ func replaceRules(services netip.Prefix, network networkLayout) error {
 			err = netlink.RuleDel(&r)
 		}
 	}
-	if err != nil && (network.copyRange.IsValid() || !lacksPolicyRouting(err)) { // only the isolation of copies needs rules
+	if err != nil && (network.copyRange.IsValid() || !lacksPolicyRouting(err)) { // a kernel without policy routing is fine unless copies must be isolated
 		return fmt.Errorf("write routing rules: %w", err)
 	}
 	return nil

@@ -16,9 +16,10 @@ import (
 
 const (
 	tableName = "ganglion"
-	mapName   = "services" // from a service address to the chain of its app
+	mapName   = "services" // the nftables map from a service address to its app's chain
 
-	// Priorities. Addresses are translated before Docker (-100) and firewalld (-90) see them.
+	// Priorities of the nftables base chains. Addresses are translated before the chains of Docker (-100) and firewalld
+	// (-90) see them.
 	priorityUntracked = -300 // before conntrack
 	priorityTranslate = -110
 	priorityRefuse    = -50
@@ -28,7 +29,7 @@ const (
 	// The library truncates a longer one without an error.
 	elementsPerMessage = 400
 
-	// Registers. reg has 16 bytes, and overlaps the 4-byte registers from firstWord on.
+	// Numbers of nftables registers. reg is a 16-byte register; it overlaps the 4-byte registers that start at firstWord.
 	reg       = 1
 	firstWord = 8
 )
@@ -91,14 +92,14 @@ func newRuleset(c *nftables.Conn, prefix netip.Prefix) *ruleset {
 	}
 }
 
-// addBase adds the table with the chains that do not depend on apps. The output chains serve the host's programs, and the
+// addTableAndBaseChains adds the table with the chains that do not depend on apps. The output chains serve the host's programs, and the
 // prerouting chains serve its containers.
-func (r *ruleset) addBase(self netip.Addr) {
+func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 	r.conn.AddTable(r.table)
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.services, nil))
 	r.addNetwork()
 
-	toService := slices.Concat(r.loadDaddr(), r.inRange())
+	toService := slices.Concat(r.loadDaddr(), r.matchServiceRange())
 	for _, h := range []struct {
 		name string
 		hook *nftables.ChainHook
@@ -110,32 +111,33 @@ func (r *ruleset) addBase(self netip.Addr) {
 		r.addBaseChain("refuse-"+h.name, nftables.ChainTypeFilter, h.hook, priorityRefuse,
 			slices.Concat(toService, matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
 			slices.Concat(toService, exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable})),
-			r.retryRefused())
+			r.dropRefusalRule())
 	}
 
-	// The copy's host may have no route back to a container, or to another address of this host.
+	// Masquerade connections to services, because the backend's host may have no route back to a local container or to
+	// another address of this host.
 	r.addBaseChain("masquerade-postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, prioritySource, append(r.sourceNATRules(), slices.Concat(
-		notLoopback(expr.MetaKeyOIFNAME), r.wasToService(), []expr.Any{
+		notLoopback(expr.MetaKeyOIFNAME), r.matchServiceConnection(), []expr.Any{
 			&expr.Fib{Register: reg, FlagSADDR: true, FlagOIF: true, ResultADDRTYPE: true},
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: nativeUint32(unix.RTN_LOCAL)},
 			&expr.Masq{},
 		}))...)
-	r.addBaseChain("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampSegments(), r.recordUnanswered())
+	r.addBaseChain("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampMSSRule(), r.recordUnanswered())
 	r.addBaseChain("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.untrackPrompts())
 
 	// Without this, a copy would answer a container on its own host from the bridge's address, and a UDP client would drop
 	// the answer.
 	r.addBaseChain("masquerade-input", nftables.ChainTypeNAT, nftables.ChainHookInput, prioritySource, slices.Concat(
-		notLoopback(expr.MetaKeyIIFNAME), r.wasToService(), matchProtocol(unix.IPPROTO_UDP), []expr.Any{
+		notLoopback(expr.MetaKeyIIFNAME), r.matchServiceConnection(), matchProtocol(unix.IPPROTO_UDP), []expr.Any{
 			&expr.Immediate{Register: reg, Data: self.AsSlice()},
 			&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(r.family.table), RegAddrMin: reg},
 		}))
 }
 
-// clampSegments returns a rule that lowers the maximum segment size in a SYN to that of the route to the copy. The client
+// clampMSSRule returns a rule that lowers the maximum segment size in a SYN to that of the route to the copy. The client
 // took the size from the route to the service address, which leads to lo.
-func (r *ruleset) clampSegments() []expr.Any {
-	return slices.Concat(matchTCPFlags(tcpSYN), r.wasToService(), clampMSS())
+func (r *ruleset) clampMSSRule() []expr.Any {
+	return slices.Concat(matchTCPFlags(tcpSYN), r.matchServiceConnection(), clampMSS())
 }
 
 func clampMSS() []expr.Any {
@@ -146,25 +148,25 @@ func clampMSS() []expr.Any {
 	}
 }
 
-// untrackPrompts hides the segments of Prompt from conntrack, which would call them invalid. Many
-// firewalls drop invalid packets even on lo.
+// untrackPrompts returns a rule that exempts the TCP segments sent by Prompt from conntrack, which would mark them invalid.
+// Many firewalls drop invalid packets even on lo.
 func (r *ruleset) untrackPrompts() []expr.Any {
 	size := r.family.addrType.Bytes
 	return slices.Concat(
-		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset - size, Len: size}), r.inRange(),
+		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset - size, Len: size}), r.matchServiceRange(),
 		matchTCPFlags(tcpSYN|tcpACK),
 		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpWindowOffset, Len: 2}), equals([]byte{0, 0}),
 		exprList(&expr.Notrack{}))
 }
 
-// retryRefused returns a rule that drops the TCP reset with which a copy that has just exited refuses a connection. The
+// dropRefusalRule returns a rule that drops the TCP reset with which a copy that has just exited refuses a connection. The
 // reset has already ended the conntrack entry, so the client's retransmitted SYN is balanced again.
-func (r *ruleset) retryRefused() []expr.Any {
+func (r *ruleset) dropRefusalRule() []expr.Any {
 	return slices.Concat(
 		matchTCPFlags(tcpRST|tcpACK),
 		exprList(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}), equals([]byte{ctReply}),
 		exprList(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), maskedEquals(nativeUint32(ctAssured|ctDNAT), nativeUint32(ctDNAT)),
-		r.wasToService(), r.notFinal(), exprList(&expr.Verdict{Kind: expr.VerdictDrop}))
+		r.matchServiceConnection(), r.matchRetryable(), exprList(&expr.Verdict{Kind: expr.VerdictDrop}))
 }
 
 func (r *ruleset) addBaseChain(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
@@ -199,18 +201,18 @@ func (r *ruleset) changeServices(before, next names.View) {
 			r.conn.FlushChain(chain)
 		}
 
-		if s.Unready || s.IsPeer() { // no other copy would take a refused connection
-			r.addRules(chain, markFinal())
+		if s.Unready || s.IsPeer() { // let refusals reach the client: a retry would find no other copy
+			r.addRules(chain, markNoRetry())
 		}
 		for _, p := range s.Ports {
 			for _, proto := range protocolsOf(p) {
 				r.addBalancingRules(chain, matchDestPort(proto, uint16(p.Number)), p.Backends)
-				if p.Selected && len(s.Others) > 0 { // the connection stays untranslated, and is refused
+				if p.Selected && len(s.Others) > 0 { // without a selected copy, skip NAT so that the connection is refused
 					r.addRules(chain, slices.Concat(matchDestPort(proto, uint16(p.Number)), accept()))
 				}
 			}
 		}
-		r.addBalancingRules(chain, markFinal(), s.Others) // all other ports; a refusal is final, because nothing has to listen there
+		r.addBalancingRules(chain, markNoRetry(), s.Others) // undeclared ports; pass refusals to the client, since nothing has to listen there
 	}
 
 	for part := range slices.Chunk(added, elementsPerMessage) {
@@ -281,21 +283,21 @@ func (r *ruleset) loadDaddr() []expr.Any {
 	return exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset, Len: r.family.addrType.Bytes})
 }
 
-// inRange matches if reg holds a service address.
-func (r *ruleset) inRange() []expr.Any {
+// matchServiceRange matches if reg holds a service address.
+func (r *ruleset) matchServiceRange() []expr.Any {
 	return maskedEquals(net.CIDRMask(r.serviceRange.Bits(), r.serviceRange.Addr().BitLen()), r.serviceRange.Addr().AsSlice())
 }
 
-// wasToService matches the packets of a connection that was made to a service address.
-func (r *ruleset) wasToService() []expr.Any {
-	return append(exprList(&expr.Ct{Key: expr.CtKeyDST, Register: reg}), r.inRange()...)
+// matchServiceConnection matches the packets of a connection that was made to a service address.
+func (r *ruleset) matchServiceConnection() []expr.Any {
+	return append(exprList(&expr.Ct{Key: expr.CtKeyDST, Register: reg}), r.matchServiceRange()...)
 }
 
 func matchProtocol(proto byte) []expr.Any {
 	return append(exprList(&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: reg}), equals([]byte{proto})...)
 }
 
-// matchTCPFlags matches the TCP packets that have exactly these of the flags SYN, RST and ACK.
+// matchTCPFlags matches the TCP packets whose SYN, RST and ACK bits equal flags.
 func matchTCPFlags(flags byte) []expr.Any {
 	return slices.Concat(matchProtocol(unix.IPPROTO_TCP),
 		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),

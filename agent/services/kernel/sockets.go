@@ -51,7 +51,7 @@ func (r socketRequest) execute(kind netlink.HeaderType, flags netlink.HeaderFlag
 // destroySocket aborts the TCP connection of a program of this host.
 func destroySocket(local, remote netip.AddrPort) error {
 	r := socketRequest{Family: addressFamily(local.Addr()), Protocol: unix.IPPROTO_TCP}
-	r.ID.Cookie = [2]uint32{^uint32(0), ^uint32(0)} // any
+	r.ID.Cookie = [2]uint32{^uint32(0), ^uint32(0)} // INET_DIAG_NOCOOKIE: match a socket with any cookie
 	binary.BigEndian.PutUint16(r.ID.SrcPort[:], local.Port())
 	binary.BigEndian.PutUint16(r.ID.DstPort[:], remote.Port())
 	copy(r.ID.Src[:], local.Addr().AsSlice())
@@ -63,7 +63,7 @@ func destroySocket(local, remote netip.AddrPort) error {
 // Listeners returns the addresses on which this host's programs listen, by port: for TCP if tcp is set, and otherwise for
 // UDP. It needs no privilege.
 func Listeners(tcp bool) (map[int][]netip.Addr, error) {
-	r := socketRequest{Protocol: unix.IPPROTO_UDP, States: 1 << unix.BPF_TCP_CLOSE} // not connected
+	r := socketRequest{Protocol: unix.IPPROTO_UDP, States: 1 << unix.BPF_TCP_CLOSE} // the state of a UDP socket that is not connected
 	if tcp {
 		r = socketRequest{Protocol: unix.IPPROTO_TCP, States: 1 << unix.BPF_TCP_LISTEN}
 	}

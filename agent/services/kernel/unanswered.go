@@ -19,8 +19,8 @@ import (
 const (
 	// UnansweredFor is how long the destination of a retransmitted SYN stays in the nftables set.
 	UnansweredFor = 3 * time.Second
-	// ProbePort is the port of a host's gateway address at which its table refuses each connection,
-	// ahead of any other firewall. That refusal proves that the link carries packets both ways.
+	// ProbePort is the port on a host's gateway address to which other hosts send probes. The nftables table refuses each
+	// connection to it, ahead of any other firewall. That refusal proves that the overlay link carries packets both ways.
 	ProbePort = 9
 
 	setUnanswered = "unanswered"
@@ -53,14 +53,14 @@ func (r *ruleset) recordUnanswered() []expr.Any {
 		})
 }
 
-// answerProbes returns the rule that refuses connections to ProbePort.
-func (r *ruleset) answerProbes() []expr.Any {
+// probeResetRule returns the rule that refuses connections to ProbePort.
+func (r *ruleset) probeResetRule() []expr.Any {
 	return slices.Concat(
 		r.loadDaddr(), equals(r.network.gateway().AsSlice()), matchDestPort(unix.IPPROTO_TCP, ProbePort), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
 }
 
-// Unanswered reads the destinations of repeated SYNs. It has a connection of its own, so that it may
-// run beside the Balancer. The zero value is ready.
+// Unanswered reads the destinations of retransmitted SYNs from nftables. It has its own netlink connection, so it may be
+// used concurrently with the Balancer. The zero value is ready to use.
 type Unanswered struct {
 	conn *nftables.Conn
 }
@@ -77,7 +77,7 @@ func (u *Unanswered) Read(services netip.Prefix) (list []netip.AddrPort, err err
 	r := newRuleset(u.conn, services)
 	elements, err := u.conn.GetSetElements(r.unansweredSet())
 	if err != nil {
-		if u.Close(); errors.Is(err, unix.ENOENT) { // the socket may hold stale answers
+		if u.Close(); errors.Is(err, unix.ENOENT) { // close the socket after an error, because it may hold stale answers
 			return nil, nil
 		}
 		return nil, fmt.Errorf("read unanswered connections: %w", err)

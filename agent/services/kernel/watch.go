@@ -24,7 +24,7 @@ func (b *Balancer) Watch(ctx context.Context, changed func()) error {
 			changed()
 		}
 		for _, m := range messages {
-			if m.Header.Type&0xff == unix.NFT_MSG_NEWGEN { // ends each transaction
+			if m.Header.Type&0xff == unix.NFT_MSG_NEWGEN { // the kernel sends this message at the end of each transaction
 				changed()
 			} else if tableOf(m) == tableName {
 				b.needsReplace.Store(true)
@@ -51,7 +51,7 @@ func WatchAddrs(ctx context.Context, changed func()) error {
 }
 
 func concernsServices(m netlink.Message) bool {
-	const protocolOffset = 5 // in struct rtmsg
+	const protocolOffset = 5 // byte offset of rtm_protocol in struct rtmsg
 	if m.Header.Type == unix.RTM_DELROUTE {
 		return len(m.Data) > protocolOffset && m.Data[protocolOffset] == routeProtocol
 	}
@@ -86,10 +86,10 @@ func tableOf(m netlink.Message) string {
 	return ""
 }
 
-// ignoreChangesBy sets a socket filter, so that events gets no notifications of writer's own changes. Writing a large table
-// would otherwise overflow the socket, and the table would count as damaged.
+// ignoreChangesBy sets a filter on the events socket that drops notifications about changes made through writer. Writing a
+// large table would otherwise overflow that socket, and the table would count as damaged.
 func ignoreChangesBy(writer, events *netlink.Conn) error {
-	const pidOffset = 12 // in a netlink header; the filter loads big-endian
+	const pidOffset = 12 // byte offset of nlmsg_pid in a netlink header; BPF loads it as big-endian
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: pidOffset, Size: 4},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(nativeUint32(writer.PID())), SkipFalse: 1},

@@ -34,7 +34,7 @@ type Config struct {
 	Network *names.Network
 	Host    string     // the name of this host, which Network lists
 	Local   netip.Addr // the address of this host from which the link sends
-	Key     Key        // for WireGuard
+	Key     Key        // this host's private WireGuard key
 }
 
 func (c Config) self() names.Peer { return c.Network.Hosts[c.Host] }
@@ -83,7 +83,7 @@ func Remove() error {
 	return errors.Join(err, setRoutes(nil), setGateway(netip.Addr{}))
 }
 
-// findLink returns gln-mesh, or nil.
+// findLink returns the tunnel device gln-mesh, or nil if it does not exist.
 func findLink() (netlink.Link, error) {
 	dev, err := netlink.LinkByName(netns.MeshLink)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
@@ -199,7 +199,7 @@ func CheckFree(n *names.Network) error {
 		}
 		dev, err := netlink.LinkByIndex(r.LinkIndex)
 		if r.LinkIndex != 0 && (err != nil || strings.HasPrefix(dev.Attrs().Name, netns.LinkPrefix)) {
-			continue // the link of a copy, which may have gone since
+			continue // the route belongs to a copy's interface, which may have been deleted since
 		}
 		return fmt.Errorf("this host's network %s overlaps copy_range %s; %s", to, n.Range, remedy)
 	}

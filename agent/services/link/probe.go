@@ -19,15 +19,15 @@ import (
 
 const (
 	ipHeader     = 20
-	ipUDPHeaders = ipHeader + 8 // of IPv4 and UDP; the nonce follows them
+	ipUDPHeaders = ipHeader + 8 // size of the IPv4 and UDP headers, and so the offset of the nonce
 	minProbeSize = ipUDPHeaders + 4
 	discardPort  = 9
 	sizeStep     = 10
 	probeRepeats = 3 // each datagram is repeated, because packets may be lost
 )
 
-// Send sends probe datagrams that begin with nonce to another host: some directly to the link's UDP port, and small and
-// MTU-sized ones through the link. With ladder it also sends the sizes in between. It returns the link's MTU.
+// Send sends probe datagrams that begin with nonce to another host, and returns the link's MTU. Some go directly to the
+// link's UDP port; small and MTU-sized ones go through the tunnel. If ladder is set, it also sends sizes in between.
 func Send(from netip.Addr, peer names.Peer, port int, nonce uint32, ladder bool) (mtu int, err error) {
 	dev, err := findLink()
 	if dev == nil {
@@ -60,19 +60,19 @@ func sendDatagrams(from netip.Addr, to netip.AddrPort, nonce uint32, sizes ...in
 	return nil
 }
 
-// Listener receives the probe datagrams of Send. It sees those to the link's UDP port after the host's firewall, by a raw
-// socket, because the kernel owns that port. It sees those that come through the link before the firewall, which may drop
-// them.
+// Listener receives the probe datagrams that another host sends with Send. Datagrams to the link's UDP port are captured
+// after the host's firewall, on a raw socket, because the kernel owns that port. Datagrams that come through the tunnel are
+// captured before the firewall can drop them.
 type Listener struct {
 	Nonce   uint32
-	fds     []unix.PollFd // sockets for the link's port and for the link itself
+	fds     []unix.PollFd // two sockets: one for the link's UDP port, one for the tunnel device
 	arrived Arrived
 }
 
 // Arrived describes the datagrams that a Listener has seen.
 type Arrived struct {
 	Port    bool // a datagram has arrived at the link's UDP port
-	Largest int  // the size of the largest one through the link; 0: none
+	Largest int  // size in bytes of the largest datagram that came through the tunnel; 0: none
 }
 
 // Listen returns a Listener, which the caller must close.
@@ -136,7 +136,8 @@ func (l *Listener) drainSockets() {
 			switch {
 			case n < minProbeSize || binary.BigEndian.Uint32(packet[ipUDPHeaders:]) != l.Nonce:
 			case i == 0:
-				// The link's own datagrams reach this socket too, if the firewall passes them.
+				// Ignore datagrams that came through the tunnel: they reach this raw socket too, if the firewall passes
+				// them.
 				l.arrived.Port = l.arrived.Port || binary.BigEndian.Uint16(packet[22:]) != discardPort
 			default:
 				// Use the UDP length, not the IP length: a sender that knows the path MTU fragments the datagram.

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// routeProtocol marks this package's routes. The routes of service addresses have the same mark, but only they lead to
-	// lo.
+	// routeProtocol is the protocol number that marks this package's routes. The routes of service addresses use the same
+	// number, and are told apart because they lead to lo.
 	routeProtocol = 71
-	metricRange   = 1000 // ranks the range's route behind a block's, which may have the same prefix
+	metricRange   = 1000 // metric of the whole range's route; a host block's route with the same prefix must win
 	loopbackIndex = 1    // index of lo
 	gatewayLabel  = "lo:gln"
 )

@@ -18,7 +18,7 @@ const vxlanID = 71
 func newVXLAN(attrs netlink.LinkAttrs, c Config) *netlink.Vxlan {
 	attrs.HardwareAddr = hardwareAddr(c.self())
 	v := &netlink.Vxlan{LinkAttrs: attrs, VxlanId: vxlanID, Port: c.Network.Port, UDPCSum: true}
-	if c.Local.IsGlobalUnicast() { // other hosts accept the link's packets by their source
+	if c.Local.IsGlobalUnicast() { // pin the source address, because other hosts filter VXLAN packets by it
 		v.SrcAddr = c.Local.AsSlice()
 	}
 	return v

@@ -81,13 +81,13 @@ func ListenForCopies(ctx context.Context, cfg CopyConfig, zone Zone, sets Sets) 
 	return s, nil
 }
 
-// Set replaces the names.
+// Set replaces the DNS names that the server resolves.
 func (s *CopyServer) Set(zone Zone, sets Sets) { s.names.Store(&copyNames{zone, sets}) }
 
 // Signal sends a datagram from the server's UDP socket to itself. An nftables rule takes it as a heartbeat; see
 // kernel.DNSAlive.
 func (s *CopyServer) Signal(payload []byte) {
-	_, _ = s.udp.WriteTo(payload, s.udp.LocalAddr()) // fails when the rule drops it
+	_, _ = s.udp.WriteTo(payload, s.udp.LocalAddr()) // an error is expected, because the nftables rule drops the datagram
 }
 
 // Close stops the server and waits for it.
@@ -110,8 +110,8 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 	}
 
 	known := s.names.Load()
-	m := known.answerCopy(app, client, from, query)
-	if m.Rcode == dns.RcodeRefused { // a name of another zone
+	m := known.answerQueryFromCopy(app, client, from, query)
+	if m.Rcode == dns.RcodeRefused { // the name is outside the mesh's zones, so forward the query
 		if m = s.forwardQuery(ctx, known.sets.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
 			m = new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
 		}
@@ -126,7 +126,7 @@ func (s *CopyServer) forwardQuery(ctx context.Context, asker appEntry, from neti
 	if servers := asker.declaredServers(); len(servers) > 0 {
 		return queryServers(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) { return s.cfg.DialFrom(ctx, from, network, to) })
 	}
-	if intent.Internal(asker.Networks) { // after a failure, musl would not try the name without its search domain
+	if intent.Internal(asker.Networks) { // answer NXDOMAIN: after SERVFAIL, musl would not retry without its search domain
 		return new(dns.Msg).SetRcode(query, dns.RcodeNameError)
 	}
 	servers, _ := s.cfg.Upstream.current()
@@ -135,17 +135,17 @@ func (s *CopyServer) forwardQuery(ctx context.Context, asker appEntry, from neti
 	})
 }
 
-// answerCopy is like Zone.Answer, but also resolves the short names in an app's networks, and the reverse names of copies.
-func (n *copyNames) answerCopy(app string, client bool, from netip.Addr, query *dns.Msg) *dns.Msg {
+// answerQueryFromCopy is like Zone.Answer, but also resolves the short names in an app's networks, and the reverse names of copies.
+func (n *copyNames) answerQueryFromCopy(app string, client bool, from netip.Addr, query *dns.Msg) *dns.Msg {
 	return n.answer(query, func(name string) (apex string, records []dns.RR, exists bool) {
 		if b, ok := n.sets.resolveShortName(app, strings.TrimSuffix(name, ".")); ok {
-			return name, []dns.RR{addressRecord(cmp.Or(n.sets.addrOf(app, client, b), from), ttlShortName)}, true
+			return name, []dns.RR{addressRecord(cmp.Or(n.sets.shortNameAddr(app, client, b), from), ttlShortName)}, true
 		}
 		if addr, ok := n.sets.findPeer(app, strings.TrimSuffix(name, ".")); ok {
 			return name, []dns.RR{addressRecord(addr, ttlShortName)}, true
 		}
-		if addr := parseReverseName(name); n.isCopyAddr(addr) { // databases look up their clients, and no other server knows these
-			records = n.reverseOfCopy(addr)
+		if addr := parseReverseName(name); n.isCopyAddr(addr) { // databases do reverse lookups of clients, and only this server knows copy addresses
+			records = n.copyPTRRecords(addr)
 			return name[strings.Index(name, ".")+1:], records, records != nil
 		}
 		return n.lookup(name)
@@ -164,7 +164,7 @@ func parseReverseName(name string) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-func (z Zone) reverseOfCopy(addr netip.Addr) []dns.RR {
+func (z Zone) copyPTRRecords(addr netip.Addr) []dns.RR {
 	for _, s := range z.View.Services {
 		for _, p := range s.Ports {
 			for _, b := range p.Backends {

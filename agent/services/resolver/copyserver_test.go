@@ -48,7 +48,7 @@ func TestAnswersForCopies(t *testing.T) {
 		"job PTR 3.1.199.10.in-addr.arpa.":      "REFUSED",
 	} {
 		q := strings.Fields(question)
-		m := (&copyNames{zone, sets}).answerCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		m := (&copyNames{zone, sets}).answerQueryFromCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
 		if got := summary(m); got != want || len(m.Answer) > 0 && dns.CountLabel(q[2]) == 1 && m.Answer[0].Header().Ttl != 600 {
 			t.Errorf("%s: got %s, want %s\n%v", question, got, want, m)
 		}
@@ -78,12 +78,12 @@ func TestNamesOfPeers(t *testing.T) {
 		"blog PTR 2.0.19.198.in-addr.arpa.":      "NOERROR 0.copies.shop-db.main.internal.",
 	} {
 		q := strings.Fields(question)
-		m := (&copyNames{zone, NewSets(zone.Name, table, zone.View)}).answerCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		m := (&copyNames{zone, NewSets(zone.Name, table, zone.View)}).answerQueryFromCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
 		if got := summary(m); got != want {
 			t.Errorf("%s: got %s, want %s", question, got, want)
 		}
 	}
-	if left := withBlock(zone.HostsBlock(), nil); len(left) > 0 {
+	if left := replaceHostsBlock(zone.HostsBlock(), nil); len(left) > 0 {
 		t.Errorf("the hosts file keeps %q", left)
 	}
 }

@@ -35,10 +35,10 @@ func (z Zone) HostsBlock() []byte {
 	return append(block, blockEnd+"\n"...)
 }
 
-// withBlock returns the hosts file with block in place of the agent's former block, or appended at the end. All other lines
+// replaceHostsBlock returns the hosts file with block in place of the agent's former block, or appended at the end. All other lines
 // stay byte for byte, including lines that a person has put into the block, and lines after a block whose end marker was
 // deleted.
-func withBlock(file, block []byte) []byte {
+func replaceHostsBlock(file, block []byte) []byte {
 	out := make([]byte, 0, len(file)+len(block))
 	inside := false
 	for line := range bytes.Lines(file) {
@@ -71,7 +71,7 @@ func isGeneratedEntry(line []byte) bool {
 type HostsFile struct {
 	Path string
 
-	block []byte      // as last written
+	block []byte      // the agent's block of entries as last written to the file
 	seen  fs.FileInfo // the file's state when it was last seen to hold block; nil if unknown
 }
 
@@ -95,7 +95,7 @@ func (h *HostsFile) Set(block []byte) error {
 		}
 	}
 
-	if next := withBlock(old, block); err == nil && !bytes.Equal(next, old) {
+	if next := replaceHostsBlock(old, block); err == nil && !bytes.Equal(next, old) {
 		info, err = nil, rewriteFile(h.Path, old, next)
 	}
 	if err != nil {
@@ -115,7 +115,7 @@ func rewriteFile(path string, old, next []byte) error {
 	if info.Mode().IsRegular() && replaceByRename(path, info, old, next) == nil {
 		return nil
 	}
-	if err := checkUntouched(path, old); err != nil {
+	if err := checkNoOtherWriter(path, old); err != nil {
 		return err
 	}
 	return overwriteInPlace(path, old, next)
@@ -123,9 +123,9 @@ func rewriteFile(path string, old, next []byte) error {
 
 var errBeingWritten = errors.New("another program is writing the file")
 
-// checkUntouched fails if another program has changed the file or has it open for writing, as a
+// checkNoOtherWriter fails if another program has changed the file or has it open for writing, as a
 // shell has between emptying and filling it. A rewrite would lose that program's lines.
-func checkUntouched(path string, old []byte) error {
+func checkNoOtherWriter(path string, old []byte) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -142,8 +142,8 @@ func checkUntouched(path string, old []byte) error {
 	return err
 }
 
-// wasRecentlyWritten reports whether f was modified within the last 10 s. Only then does a refused lease mean that a writer
-// is active, because NFS refuses all leases.
+// wasRecentlyWritten reports whether f was modified within the last 10 s. NFS refuses all file leases, so a refused lease
+// indicates an active writer only if the file has also changed recently.
 func wasRecentlyWritten(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && time.Since(info.ModTime()).Abs() < 10*time.Second
@@ -166,7 +166,7 @@ func replaceByRename(path string, info fs.FileInfo, old, content []byte) error {
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	_, err = f.Write(content)
-	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close(), checkUntouched(path, old)); err != nil {
+	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close(), checkNoOtherWriter(path, old)); err != nil {
 		return err
 	}
 

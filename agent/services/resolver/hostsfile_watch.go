@@ -31,7 +31,7 @@ func WatchFile(ctx context.Context, path string, changed func()) error {
 		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Watch != dir || e.Name == filepath.Base(path) }) {
 			settle.Reset(writeSettleDelay)
 		}
-		_, _ = w.Add(path, unix.IN_CLOSE_WRITE) // watch the file too, as it may be a symlink or a mount; if it is missing, the directory reports its return
+		_, _ = w.Add(path, unix.IN_CLOSE_WRITE) // the file may be a symlink or mount; if it is missing, the directory watch covers it
 		return nil
 	})
 }

@@ -25,21 +25,21 @@ const (
 	resolvedManager = resolvedName + ".Manager."
 	resolvedSocket  = "/run/systemd/resolve/io.systemd.Resolve" // made anew at each start of resolved
 	resolvedTimeout = 5 * time.Second
-	maxDomains      = 32 // of one link, in older releases of resolved
+	maxDomains      = 32 // limit on domains per interface in older releases of systemd-resolved
 )
 
 // Resolved configures systemd-resolved to send the queries for the mesh's zone, and no others, to Addr. It is not safe for
 // concurrent use.
 type Resolved struct {
-	domains []string   // as last set
-	addr    netip.Addr // of the link
+	domains []string   // the DNS domains that were last passed to systemd-resolved
+	addr    netip.Addr // the address of the dummy interface LinkName
 	started time.Time  // start time of the resolved process that was last configured
 	link    int        // interface index; 0 if resolved serves another network namespace
 }
 
-// Set routes the zone and its reverse zones to Addr, and reports whether resolved runs. The
-// link gets the address spare, because resolved ignores a link without one. Set calls resolved
-// only after a change of the zones, of the link or of resolved's process.
+// Set makes systemd-resolved send queries for the zone and its reverse zones to Addr, and reports whether that daemon is
+// running. The dummy interface gets the address spare, because the daemon ignores an interface without one. Set calls the
+// daemon only if the zones or the interface have changed, or the daemon has restarted.
 func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs bool, err error) {
 	socket, err := os.Stat(resolvedSocket)
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs b
 	return link != 0, nil
 }
 
-// Remove deletes the link, also that of an earlier agent. resolved then forgets the zone.
+// Remove deletes the dummy interface, even if an earlier agent created it. systemd-resolved then forgets the mesh's zone.
 func (r *Resolved) Remove() error {
 	*r = Resolved{}
 	if index := linkIndex(); index != 0 {
@@ -83,7 +83,7 @@ func linkIndex() int {
 	return 0
 }
 
-// errNoResolved means that resolved has stopped, or is still starting.
+// errNoResolved means that systemd-resolved has stopped, or is still starting.
 var errNoResolved = errors.New("systemd-resolved does not run")
 
 // configureResolved tells systemd-resolved over D-Bus to route domains to Addr. It returns the index of the interface
@@ -98,7 +98,7 @@ func configureResolved(ctx context.Context, domains []string, addr netip.Addr) (
 	if bus.BusObject().CallWithContext(ctx, "org.freedesktop.DBus.GetConnectionUnixProcessID", 0, resolvedName).Store(&pid) != nil {
 		return 0, errNoResolved
 	}
-	if !isInOwnNetNamespace(pid) { // the index of the link would name another interface there
+	if !isInOwnNetNamespace(pid) { // in another network namespace, our interface index would name a different interface
 		return 0, nil
 	}
 
@@ -125,7 +125,7 @@ func configureResolved(ctx context.Context, domains []string, addr netip.Addr) (
 	for _, call := range []struct {
 		method string
 		value  any
-	}{ // the server comes last, so that it never gets other queries
+	}{ // set the DNS server last, so that it never gets queries for other domains
 		{"SetLinkDomains", routed}, {"SetLinkDefaultRoute", false}, {"SetLinkLLMNR", "no"}, {"SetLinkDNSSEC", "no"}, {"SetLinkDNSOverTLS", "no"},
 		{"SetLinkDNSEx", []server{{unix.AF_INET, at.Addr().AsSlice(), at.Port(), ""}}},
 	} {

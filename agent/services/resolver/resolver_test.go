@@ -141,10 +141,10 @@ func TestTheBlockLeavesOtherLinesAlone(t *testing.T) {
 		"the end is gone":   {old + "10.0.0.1 nas\n", block + "10.0.0.1 nas\n", "10.0.0.1 nas\n"},
 		"the block doubled": {block + "::1 a\n" + block, block + "::1 a\n", "::1 a\n"},
 	} {
-		if got := withBlock([]byte(c.file), []byte(block)); string(got) != c.with {
+		if got := replaceHostsBlock([]byte(c.file), []byte(block)); string(got) != c.with {
 			t.Errorf("%s: got %q, want %q", name, got, c.with)
 		}
-		if got := withBlock([]byte(c.file), nil); string(got) != c.without {
+		if got := replaceHostsBlock([]byte(c.file), nil); string(got) != c.without {
 			t.Errorf("%s, removed: got %q, want %q", name, got, c.without)
 		}
 	}
@@ -154,11 +154,11 @@ func FuzzHostsFile(f *testing.F) {
 	block := testZone(0).HostsBlock()
 	f.Add([]byte("127.0.0.1 localhost\r\n" + string(block) + "x"))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		once := withBlock(file, block)
-		if twice := withBlock(once, block); !bytes.Equal(once, twice) {
+		once := replaceHostsBlock(file, block)
+		if twice := replaceHostsBlock(once, block); !bytes.Equal(once, twice) {
 			t.Errorf("%q, then %q", once, twice)
 		}
-		if a, b := withBlock(once, nil), withBlock(file, nil); !bytes.Equal(bytes.TrimSuffix(a, []byte("\n")), bytes.TrimSuffix(b, []byte("\n"))) && !bytes.Equal(a, append(b, '\n')) {
+		if a, b := replaceHostsBlock(once, nil), replaceHostsBlock(file, nil); !bytes.Equal(bytes.TrimSuffix(a, []byte("\n")), bytes.TrimSuffix(b, []byte("\n"))) && !bytes.Equal(a, append(b, '\n')) {
 			t.Errorf("removed: %q, want %q", a, b)
 		}
 	})

@@ -49,9 +49,9 @@ func (s *dnsServers) serve(udp net.PacketConn, tcp net.Listener, h dns.Handler) 
 		server.NotifyStartedFunc = sync.OnceFunc(func() { close(started) })
 		s.serving.Go(func() {
 			defer server.NotifyStartedFunc()
-			_ = server.ActivateAndServe() // ends with Close
+			_ = server.ActivateAndServe() // returns when Close is called
 		})
-		<-started // Shutdown fails before that
+		<-started // Shutdown would fail on a server that has not started yet
 	}
 }
 
@@ -80,6 +80,6 @@ func reply(w dns.ResponseWriter, query, m *dns.Msg) {
 			size = min(int(opt.UDPSize()), udpSize)
 		}
 	}
-	m.Truncate(size) // the asker then repeats the query over TCP
+	m.Truncate(size) // a client that gets a truncated reply repeats the query over TCP
 	_ = w.WriteMsg(m)
 }

@@ -16,7 +16,7 @@ type Sets struct {
 	zone    string
 	gateway netip.Addr
 	apps    map[string]appEntry
-	owners  map[names.NetworkID]map[string][]nameOwner // candidates for each lower-case short name, per network
+	owners  map[names.NetworkID]map[string][]nameOwner // the apps that claim each lower-case short name, per network
 }
 
 type appEntry struct {
@@ -70,7 +70,7 @@ func (s Sets) Equal(o Sets) bool {
 }
 
 // resolveShortName returns the app that a lower-case short name means for the copies of app. If several apps have the name,
-// one in the asking app's set wins, then the one with the lower rank, and then the asking app itself.
+// it prefers an app of the same project, then the lower nameOwner.rank, and then the asking app itself.
 func (s Sets) resolveShortName(app, name string) (nameOwner, bool) {
 	asker, known := s.apps[app]
 	var found []nameOwner
@@ -94,10 +94,10 @@ func (s Sets) resolveShortName(app, name string) (nameOwner, bool) {
 	return slices.MinFunc(found, func(a, b nameOwner) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.app, b.app)) }), true
 }
 
-// addrOf returns the address to which b's short name resolves for the copies of app. The zero Addr means the asking copy's
-// own address: as under Docker, a Compose service may bind to its own name, and reach it before it is ready. client is set
-// for a one-off command, for which that name leads to the app's copies instead.
-func (s Sets) addrOf(app string, client bool, b nameOwner) netip.Addr {
+// shortNameAddr returns the address to which b's short name resolves for the copies of app. For a Compose service's own name it
+// returns the zero Addr, which stands for the asking copy's own address. As under Docker, the service can then bind to its
+// name, and reach itself before it is ready. A one-off command, for which client is set, gets the service address instead.
+func (s Sets) shortNameAddr(app string, client bool, b nameOwner) netip.Addr {
 	if b.app == app && !client && s.apps[app].Service != "" {
 		return netip.Addr{}
 	}
@@ -136,7 +136,7 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 	for _, id := range asker.Joined() {
 		for name, bearers := range s.owners[id] {
 			b, _ := s.resolveShortName(app, name)
-			add(b.name, b.app, s.addrOf(app, client, b))
+			add(b.name, b.app, s.shortNameAddr(app, client, b))
 			for _, other := range bearers {
 				add(other.app+"."+s.zone, other.app, s.apps[other.app].addr)
 			}
@@ -154,7 +154,7 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 		if b, ok := s.resolveShortName(app, strings.ToLower(name)); ok {
 			delete(addrs, b.name)
 		}
-		addr, _ := netip.ParseAddr(to) // fails for intent.HostGateway alone
+		addr, _ := netip.ParseAddr(to) // only intent.HostGateway fails to parse, and it stands for the gateway
 		addrs[name] = cmp.Or(addr, s.gateway)
 	}
 	return addrs

@@ -19,13 +19,13 @@ const (
 	serverTimeout = 4 * time.Second
 	// nextServerAfter is how long a query waits for one name server before it also asks the next.
 	nextServerAfter = 500 * time.Millisecond
-	maxServers      = 3 // as in glibc and musl
+	maxServers      = 3 // maximum number of name servers used from resolv.conf, as in glibc and musl
 	rereadAfter     = time.Second
 )
 
 // Upstream finds the host's own name servers in its resolv.conf. It is safe for concurrent use.
 type Upstream struct {
-	path              string   // of the host's resolv.conf
+	path              string   // path of the host's resolv.conf
 	stubUpstreamFiles []string // files in which local stub resolvers list their upstream servers
 
 	mu       sync.Mutex

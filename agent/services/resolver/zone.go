@@ -19,14 +19,14 @@ const (
 	ttlVolatile = 2  // TTL in seconds of copies, hosts and negative answers
 	udpSize     = 1232
 
-	labelCopies = "copies" // copies.web.main.internal
-	labelPeers  = "peers"  // peers.db.main.internal
-	labelHost   = "host"   // h1.host.main.internal
+	labelCopies = "copies" // DNS label for an app's ready copies, as in copies.web.main.internal
+	labelPeers  = "peers"  // DNS label for the fixed addresses of an app's copies, as in peers.db.main.internal
+	labelHost   = "host"   // DNS label for hosts, as in h1.host.main.internal
 )
 
 // Zone holds the DNS names of a mesh at one moment. It is immutable.
 type Zone struct {
-	Name  string // main.internal
+	Name  string // the zone's domain name, such as main.internal
 	View  names.View
 	Hosts map[string]netip.Addr
 }
@@ -85,7 +85,7 @@ func (z Zone) answer(query *dns.Msg, lookup func(name string) (apex string, reco
 			m.Answer = append(m.Answer, rr)
 		}
 	}
-	// A name that lacks only the type must not be NXDOMAIN: musl would fail the whole lookup.
+	// A name that exists but has no record of the requested type must not get NXDOMAIN: musl would fail the whole lookup.
 	if !exists {
 		m.Rcode = dns.RcodeNameError
 	}
@@ -205,7 +205,7 @@ func (z Zone) srvRecords(s names.Service, port, protocol string) (records []dns.
 		return nil, false
 	}
 	for _, b := range p.Backends {
-		if z.Hosts[b.Host] == b.Addr.Addr() || !b.Addr.Addr().IsLoopback() { // else it does not listen at the host's name
+		if z.Hosts[b.Host] == b.Addr.Addr() || !b.Addr.Addr().IsLoopback() { // skip loopback-only backends, which the host's name would not reach
 			records = append(records, &dns.SRV{
 				Hdr: recordHeader(dns.TypeSRV, ttlVolatile), Weight: 1, Port: b.Addr.Port(), Target: z.targetName(s.App, b),
 			})
