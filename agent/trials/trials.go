@@ -1,8 +1,8 @@
 // Package trials counts the requests that this host's ingress passes to versions that are on trial in a rollout. The leader
 // compares the counts of all hosts with update.max_error_rate.
 //
-// The ingress's own counts include earlier attempts with the same version. So the count of a trial starts when the names
-// table first lists it, and again when the agent restarts.
+// The ingress's counters also include earlier rollouts of the same version. To exclude those, counting starts from zero when
+// the names table first lists a trial, and again when the agent restarts.
 package trials
 
 import (
@@ -24,11 +24,11 @@ type Counter struct {
 	// Changed returns a channel that is closed when the result of Apps may have changed.
 	Changed func() <-chan struct{}
 	Read    func(context.Context) ([]api.Traffic, error)
-	Every   func() time.Duration // the pause between two readings
+	Every   func() time.Duration // returns the pause between two readings of the ingress's counters
 	Counted func()               // called when the result of Reports has changed
 
 	mu          sync.Mutex
-	trials      map[string]*trialCounts // by app
+	trials      map[string]*trialCounts // counts of the version on trial, by app name
 	lastReading []api.Traffic
 }
 
@@ -36,7 +36,7 @@ type Counter struct {
 type trialCounts struct {
 	names.Trial
 	requests, errors uint64
-	first            time.Time // zero: no reading yet
+	first            time.Time // time of the first reading of the ingress's counters; zero before it
 	last             time.Time // time of the last reading; before the first, when the trial was first seen
 }
 
@@ -105,7 +105,7 @@ func (c *Counter) addReading(reading []api.Traffic, at time.Time) {
 	}
 }
 
-// Reports returns the counts, by app.
+// Reports returns the request and error counts of each version on trial, sorted by app.
 func (c *Counter) Reports() (list []api.TrialReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
