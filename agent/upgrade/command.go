@@ -29,7 +29,7 @@ func (h Host) run(ctx context.Context, argv ...string) (string, error) {
 	case ctx.Err() != nil:
 		return out, fmt.Errorf("%s did not end within %s", argv[0], commandTimeout)
 	}
-	return out, fmt.Errorf("%s: %w: %s", argv[0], err, tailLine(out))
+	return out, fmt.Errorf("%s: %w: %s", argv[0], err, tailAsOneLine(out))
 }
 
 func execute(ctx context.Context, argv ...string) (string, error) {
@@ -42,8 +42,8 @@ func execute(ctx context.Context, argv ...string) (string, error) {
 	return string(out), err
 }
 
-// tailLine returns the end of a text as one line.
-func tailLine(text string) string {
+// tailAsOneLine returns the end of a text as one line.
+func tailAsOneLine(text string) string {
 	const longest = 240
 	line := strings.Join(strings.Fields(text), " ")
 	if len(line) > longest {

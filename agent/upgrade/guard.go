@@ -35,7 +35,7 @@ type guard struct {
 // RunGuard continues the upgrade in dir until it has an outcome. It may be killed at any point
 // and run again.
 func RunGuard(dir string) error {
-	g := &guard{Host: Host{Dir: dir}, ask: askAgent, log: os.Stderr}
+	g := &guard{Host: Host{Dir: dir}, ask: checkAgentHealth, log: os.Stderr}
 	return g.continueUpgrade(context.Background())
 }
 
@@ -66,7 +66,7 @@ func (g *guard) enterPhase(p Phase, reason string) error {
 
 func (g *guard) installNew(ctx context.Context) error {
 	if err := g.saveEarlierRelease(ctx, g.Format); err != nil {
-		_ = os.RemoveAll(g.upgradePath(earlierDir)) // the disk may be full
+		_ = os.RemoveAll(g.upgradePath(earlierDir)) // free the partial copy's space, because the disk may be full
 		return g.enterPhase(Failed, "keep a copy of the installed release: "+err.Error()+"; nothing was changed")
 	}
 
@@ -92,7 +92,7 @@ func (g *guard) installNew(ctx context.Context) error {
 // format or the log's feature level. Then only the new release can run here, and rollBack installs it again.
 func (g *guard) rollBack(ctx context.Context) error {
 	before := g.lastStart(ctx).invocation
-	recorded, err := g.restoreEarlier(ctx, g.Format)
+	recorded, err := g.restoreEarlierRelease(ctx, g.Format)
 	if err != nil {
 		return fmt.Errorf("restore the earlier release: %w", err) // systemd runs the guard again
 	}
@@ -141,10 +141,11 @@ var errCrashes = errors.New("keeps ending")
 // It reports whether such an agent has answered at all. The error's text completes the sentence "the agent …".
 func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered bool, _ error) {
 	begun := time.Now()
-	// the host's policy may forbid restarts by packages, and copying files restarts nothing
+	// Restart the agent if the installation has not: the host's policy may forbid restarts by packages, and a rollback that
+	// copies files restarts nothing.
 	if g.lastStart(ctx).invocation == before {
 		_, _ = g.run(ctx, "systemctl", "daemon-reload")
-		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // a failure shows below
+		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // the loop below detects a failed restart
 	}
 
 	var starts []agentStart
@@ -162,13 +163,13 @@ func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered 
 
 		switch {
 		case len(starts) >= maxStarts:
-			// The latest process may still be starting, so its last line is not the cause.
+			// Skip the latest process: it may still be starting, so its last log line would not explain the crashes.
 			return answered, fmt.Errorf("%w%s", errCrashes, g.lastLogLine(ctx, starts[:len(starts)-1]))
 		case time.Since(healthySince) >= healthyFor:
 			return true, nil
 		case err == nil || time.Since(begun) < startupTimeout && ctx.Err() == nil:
 		case answers:
-			return answered, fmt.Errorf("did not reach the mesh within %s: %s", startupTimeout, tailLine(err.Error()))
+			return answered, fmt.Errorf("did not reach the mesh within %s: %s", startupTimeout, tailAsOneLine(err.Error()))
 		default:
 			return answered, fmt.Errorf("did not answer within %s%s", startupTimeout, g.lastLogLine(ctx, starts))
 		}
@@ -189,17 +190,17 @@ func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
 		read = append(read, "_PID="+start.pid)
 	}
 
-	_, _ = g.run(ctx, "journalctl", "--sync") // if it fails, the line may still be there
+	_, _ = g.run(ctx, "journalctl", "--sync") // even if the sync fails, the journal may already have the line
 	out, err := g.run(ctx, read...)
 	if err != nil || out == "" {
 		return ""
 	}
-	return " (its last line: " + tailLine(out) + ")"
+	return " (its last line: " + tailAsOneLine(out) + ")"
 }
 
-// askAgent checks the agent's health, using only routes that every release has. An agent is healthy if the leader
+// checkAgentHealth checks the agent's health, using only routes that every release has. An agent is healthy if the leader
 // answers through it, and lists this host as alive.
-func askAgent(ctx context.Context, socket string) (answers bool, err error) {
+func checkAgentHealth(ctx context.Context, socket string) (answers bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	c, err := api.Dial("unix:"+socket, nil)

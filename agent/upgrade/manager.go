@@ -83,7 +83,7 @@ func (h Host) saveInstalledFile(name string) error {
 	stat, err := os.Stat(h.hostPath(name))
 	to := h.upgradePath(earlierDir + name)
 	switch {
-	case !filepath.IsAbs(name) || errors.Is(err, fs.ErrNotExist): // a remark in the list, or a file that the host excludes
+	case !filepath.IsAbs(name) || errors.Is(err, fs.ErrNotExist): // a line that is not a path, or a file that the host excludes from installation
 		return nil
 	case err != nil:
 		return err
@@ -120,9 +120,9 @@ func (h Host) saveDebControl(ctx context.Context) error {
 	return err
 }
 
-// restoreEarlier reinstalls the earlier release. For a deb, it rebuilds the package and installs that. Otherwise, or if
+// restoreEarlierRelease reinstalls the earlier release. For a deb, it rebuilds the package and installs that. Otherwise, or if
 // that fails, it copies the files back, and recorded is false because the package manager still lists the new release.
-func (h Host) restoreEarlier(ctx context.Context, format string) (recorded bool, err error) {
+func (h Host) restoreEarlierRelease(ctx context.Context, format string) (recorded bool, err error) {
 	from := h.upgradePath(earlierDir)
 	if format == syspackage.Deb {
 		deb := from + ".deb"

@@ -60,24 +60,24 @@ const (
 // Over reports whether the upgrade has ended, as Done or Failed.
 func (p Phase) Over() bool { return p == Done || p == Failed }
 
-// Record is the state of the last upgrade of a host. The zero value is none.
+// Record is the state of a host's last upgrade. The zero value means that there has been no upgrade.
 type Record struct {
-	ID      uint64 `json:"id"` // chosen by the caller of Begin
+	ID      uint64 `json:"id"` // identifies the upgrade; chosen by the caller of Host.Begin
 	Format  string `json:"format"`
-	Version string `json:"version"` // of the new package
+	Version string `json:"version"` // the version of the new deb or rpm package
 	From    string `json:"from"`    // the version of the earlier agent
-	To      string `json:"to"`      // that of the new one
-	Socket  string `json:"socket"`  // of the agent
+	To      string `json:"to"`      // the version of the new agent
+	Socket  string `json:"socket"`  // path of the agent's API socket
 	Phase   Phase  `json:"phase"`
 	// Answered says that the new agent has served its socket, and so may have changed stored data.
 	Answered bool   `json:"answered,omitempty"`
-	Reason   string `json:"reason,omitempty"` // why it failed, and what runs now
+	Reason   string `json:"reason,omitempty"` // why the upgrade failed, and which release runs now
 }
 
 // Host is the machine on which an upgrade runs.
 type Host struct {
-	Dir  string // of the upgrade, below data_dir
-	Root string // the directory below which the host's / can be written; empty: /
+	Dir  string // the directory of the upgrade's files, below data_dir
+	Root string // path of a writable view of the host's root file system; empty: /
 	// Run runs a command on the host, and returns its output. If it is nil, the command is really executed.
 	Run func(ctx context.Context, argv ...string) (string, error)
 }
@@ -87,8 +87,8 @@ func Installed() string {
 	if self, _ := os.Executable(); self != programPath {
 		return ""
 	}
-	// The package managers are not asked: the agent starts while they hold their locks.
-	// Both packages have the second file, and only the rpm has the first.
+	// Look for marker files, because the agent starts while dpkg or rpm holds its lock. Only the rpm has ganglion.cil; both
+	// packages have stop-copies.
 	for _, mark := range [][2]string{{syspackage.RPM, "/usr/lib/ganglion/ganglion.cil"}, {syspackage.Deb, "/usr/lib/ganglion/stop-copies"}} {
 		if _, err := os.Stat(mark[1]); err == nil {
 			return mark[0]
@@ -121,16 +121,16 @@ func (h Host) packageFile(format string) string {
 // Request asks for an upgrade.
 type Request struct {
 	ID       uint64
-	Format   string // of the installed package
+	Format   string // format of the installed package: deb or rpm
 	Package  *os.File
-	Digest   string // of Package, as sha256:HEX
+	Digest   string // expected digest of the package file, as sha256:HEX
 	From, To string // the versions of the running agent and of the new one
 	Self     string // the file of the running program
 	Socket   string
 }
 
-// Begin checks the package and starts the guard. It does not change the installation itself. Call it only once for an
-// ID, while Last still returns another.
+// Begin checks the package and starts the guard process, which installs it. Call it only once for each req.ID, and only
+// while Host.Last returns a different ID.
 func (h Host) Begin(ctx context.Context, req Request) error {
 	if state, _ := h.run(ctx, "systemctl", "is-active", guardUnit); state == "active" || state == "activating" {
 		return errors.New("an earlier upgrade is still under way: see journalctl -u " + guardUnit)
@@ -231,7 +231,7 @@ func (h Host) addUnit() error {
 // cleanUp removes the guard's unit and all files of the upgrade except the record.
 func (h Host) cleanUp(ctx context.Context) error {
 	err := errors.Join(os.RemoveAll(h.hostPath(wantsDir+"/"+guardUnit)), os.RemoveAll(h.hostPath(unitDir+"/"+guardUnit)), os.RemoveAll(h.upgradePath(workDir)))
-	_, _ = h.run(ctx, "systemctl", "daemon-reload") // any later reload does as well
+	_, _ = h.run(ctx, "systemctl", "daemon-reload") // a failure is harmless: any later daemon-reload has the same effect
 	return err
 }
 
