@@ -29,9 +29,8 @@ func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
 	return list[0], nil
 }
 
-// StatusAfter returns the status of an app as a list of one, or of all apps for "". With the
-// cursor of an earlier answer it first waits until something may have changed. Watch is the loop
-// around it.
+// StatusAfter returns the status of one app as a one-element list, or of all apps if app is empty. If after is the cursor of
+// an earlier answer, it first waits until something may have changed. Use Watch to follow changes continuously.
 func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []AppStatus, cursor string, err error) {
 	list, head, err := c.fetchStatus(ctx, queryOf("app", app, "after", after))
 	return list, head.Get(api.HeaderCursor), err
@@ -48,7 +47,7 @@ func (c *Client) fetchStatus(ctx context.Context, query url.Values) (list []AppS
 		return nil, nil, err
 	}
 	for i := range list {
-		addLaterFields(&list[i])
+		backfillStatusFields(&list[i])
 	}
 	return list, head, nil
 }
@@ -87,9 +86,9 @@ func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.
 	return newChange(c, resp, explainUnknownRoute(err), rolloutGoal(resp.Versions, 2*time.Minute))
 }
 
-// Rollback returns an app to a version from its History. An empty version means the last one that rolled out successfully.
-// Unplaced copies do not fail its Wait. If a path would no longer show the files of a volume, the error is an *api.Error
-// whose Parted field lists those volumes.
+// Rollback returns an app to a version from its history. An empty version means the last one that rolled out successfully.
+// Unplaced copies do not fail Change.Wait. If the app would no longer see the files of some volumes at their paths, the
+// error is an *api.Error whose Parted field lists those volumes.
 func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api.RollbackResponse], error) {
 	return c.RollbackWith(ctx, app, api.RollbackRequest{To: version})
 }
@@ -97,7 +96,7 @@ func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api
 // RollbackWith is Rollback with a full request. Its PartVolumes field allows a rollback after which the app no longer sees
 // files of its volumes.
 func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
-	resp, err := postWithPartConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
+	resp, err := postWithVolumeConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
 	g := rolloutGoal(resp.Versions, 2*time.Minute)
 	g.judge = func(_ context.Context, list []AppStatus) verdict {
 		v := judgeRollout(resp.Versions, list)
@@ -146,7 +145,7 @@ func (c *Client) DeleteReflex(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/reflexes/"+url.PathEscape(name)))
 }
 
-// DeleteSense removes a sense.
+// DeleteSense removes a sense, which is a source of variables for the conditions of reflexes.
 func (c *Client) DeleteSense(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/senses/"+url.PathEscape(name)))
 }

@@ -14,8 +14,8 @@ import (
 
 // BackupPath names a file or a directory in a backup.
 type BackupPath struct {
-	Backup api.BackupChoice // Of is required
-	Path   string           // as in CopyFrom, or "dump"
+	Backup api.BackupChoice // selects the backup to read; its Of field is required
+	Path   string           // a path as Client.CopyFrom takes it, or "dump" for the backup's dump
 }
 
 // BackupFiles calls the function each for every entry at or below from.Path in a backup. An empty path lists the whole
@@ -35,9 +35,10 @@ func (c *Client) BackupFiles(ctx context.Context, from BackupPath, each func(api
 	})
 }
 
-// CopyFromBackup is CopyFrom for a path in a backup. It returns the backup that it has read.
+// CopyFromBackup copies a file or directory from a backup to the local path dest, as CopyFrom does from a copy. It returns
+// the backup that it has read.
 func (c *Client) CopyFromBackup(ctx context.Context, from BackupPath, dest string) (api.Backup, error) {
-	root, name, err := openLocal(dest)
+	root, name, err := openLocalRoot(dest)
 	if err != nil {
 		return api.Backup{}, escapedError{err}
 	}

@@ -93,16 +93,17 @@ func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duratio
 // a Compose project. One of the fields Set and App must be given; all other fields are optional.
 type SetRestoreRequest struct {
 	Set          string
-	App          string    // in place of Set: all copies of one app
-	Target, Mesh string    // as in api.BackupChoice
-	At           time.Time // as in api.BackupChoice
-	Host         string    // as in api.RecoverRequest
-	// Choose is called for each copy that has several series of backups. It returns the backup whose series to restore:
-	// last, which ends the default series, or one of doubt.Others. If Choose is nil, the default is used with a warning.
+	App          string    // the app whose copies to restore; an alternative to Set
+	Target, Mesh string    // the backup target, and the mesh that made the backups; see api.BackupChoice
+	At           time.Time // restore the last backups up to this time; see api.BackupChoice
+	Host         string    // the host to restore on; see api.RecoverRequest
+	// Choose picks the series to restore when a copy has several series (separate histories) of backups. It returns either
+	// last, the newest backup of the default series, or one of doubt.Others. If Choose is nil, the default series is used
+	// with a warning.
 	Choose func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error)
 }
 
-// SetRestore is the plan to restore the copies of a set.
+// SetRestore is a plan to restore all copies of a set of apps from backups.
 type SetRestore struct {
 	Copies   []api.RecoverResponse // the responses of dry runs, in backup order
 	Warnings []string
@@ -128,7 +129,7 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 	plan := &SetRestore{client: c, req: req}
 	var series []rankedSeries
 	for _, cp := range copies {
-		backups, err := plan.seriesOf(cp, all)
+		backups, err := plan.candidateBackups(cp, all)
 		if err != nil {
 			return nil, err
 		}
@@ -152,8 +153,8 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 	return plan, nil
 }
 
-// seriesOf returns the backups among which the plan chooses for a copy, oldest first.
-func (p *SetRestore) seriesOf(cp backedUpCopy, all api.Backups) ([]api.Backup, error) {
+// candidateBackups returns the backups among which the plan chooses for a copy, oldest first.
+func (p *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.Backup, error) {
 	target := cmp.Or(p.req.Target, cp.Backup.Target)
 	for _, t := range all.Targets {
 		if t.Name == target && t.Error != "" {
@@ -224,8 +225,9 @@ func (p *SetRestore) recoverFromBackup(ctx context.Context, b api.Backup, dry bo
 // Run restores the copies, and waits until they are ready. It returns the copies that have received their data, even
 // together with an error. The database is restored last, so that no row refers to a file that a later step replaces.
 func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
-	// A running cluster member would overwrite a restored one. So a clustered app also stays stopped after a failure.
-	if err := p.setRunning(ctx, Stop, timeout); err != nil {
+	// Stop clustered apps first, because a running member would overwrite a restored one. For the same reason they stay
+	// stopped after a failure.
+	if err := p.controlClusteredApps(ctx, Stop, timeout); err != nil {
 		return nil, err
 	}
 	stopped := len(p.Stops) > 0
@@ -241,8 +243,8 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 		if err != nil {
 			return done, err
 		}
-		// Wait only for the data here: a copy may need the next copy's data to become ready, and a group may wait for that
-		// too.
+		// Wait only until the data has arrived, not until the copy is ready. The copy, or a group of apps that share its
+		// host, may first need the data of a copy that is restored later.
 		if changes = append(changes, change); change.Response.Waits == "" {
 			arrival := *change
 			if !change.Response.Live {
@@ -256,7 +258,7 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 	}
 
 	stopped = false
-	if err := p.setRunning(ctx, Start, timeout); err != nil {
+	if err := p.controlClusteredApps(ctx, Start, timeout); err != nil {
 		return done, err
 	}
 	for _, change := range slices.Backward(changes) {
@@ -267,8 +269,8 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 	return done, nil
 }
 
-// setRunning stops or starts all apps of Stops, and waits for them.
-func (p *SetRestore) setRunning(ctx context.Context, verb Verb, timeout time.Duration) error {
+// controlClusteredApps stops or starts all apps of Stops, and waits for them.
+func (p *SetRestore) controlClusteredApps(ctx context.Context, verb Verb, timeout time.Duration) error {
 	var changes []*Change[api.ApplyResponse]
 	for _, app := range p.Stops {
 		change, err := p.client.Control(ctx, verb, app)
@@ -285,8 +287,8 @@ func (p *SetRestore) setRunning(ctx context.Context, verb Verb, timeout time.Dur
 	return nil
 }
 
-// inconsistencyWarnings returns a warning for each restored copy whose backup is newer than that of a copy that comes
-// later in the backup order of the same set.
+// inconsistencyWarnings warns about restored backups that may not fit together within a set of apps. A copy gets a warning
+// if it should be backed up before another copy, but has the newer backup.
 func inconsistencyWarnings(apps []topology.App, restored []api.Backup) (warnings []string) {
 	sets, setOf := map[string][]intent.App{}, map[string]string{}
 	for _, a := range apps {

@@ -21,10 +21,10 @@ func (c *Client) Backups(ctx context.Context, q api.BackupQuery) (api.Backups, e
 	return list, explainUnknownRoute(err)
 }
 
-// CheckBackupTarget has the leader check the repository of a target and remove old backups, and waits
-// for the outcome, which is in Why. The check goes on if ctx ends.
+// CheckBackupTarget makes the leader check a backup target's repository and remove old backups, and waits until that is
+// done. A failure is described in the result's Why field. The check continues if ctx ends.
 func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
-	return c.runTargetChore(ctx, "check backup target "+name, name, "check", struct{}{})
+	return c.runBackupTargetTask(ctx, "check backup target "+name, name, "check", struct{}{})
 }
 
 // TargetCheck is the outcome of a check of a backup target, with a report of the data that was read and removed. A leader
@@ -37,20 +37,20 @@ type TargetCheck struct {
 // RunBackupCheck is CheckBackupTarget with options and a report.
 func (c *Client) RunBackupCheck(ctx context.Context, name string, req api.CheckRequest) (done TargetCheck, err error) {
 	report := "/v1/backup-targets/" + url.PathEscape(name) + "/check"
-	if req.ReadAll { // an earlier release would ignore it
+	if req.ReadAll { // an earlier release would ignore ReadAll, so first test for support
 		if _, err := get[api.CheckReport](ctx, c, report, nil); err != nil {
 			return done, explainUnknownRoute(err)
 		}
 	}
-	if done.BackupChore, err = c.runTargetChore(ctx, "check backup target "+name, name, "check", req); err == nil {
-		done.CheckReport, _ = get[api.CheckReport](ctx, c, report, nil) // the outcome counts without it
+	if done.BackupChore, err = c.runBackupTargetTask(ctx, "check backup target "+name, name, "check", req); err == nil {
+		done.CheckReport, _ = get[api.CheckReport](ctx, c, report, nil) // the report is optional, so ignore an error
 	}
 	return done, err
 }
 
 // ExpiredBackups returns the backups that a check of a target would remove now.
 func (c *Client) ExpiredBackups(ctx context.Context, name string) ([]api.Backup, error) {
-	// An earlier release lacks this route, and marks no backup.
+	// Test for support first: an earlier release lacks this API route, and never marks a backup as expired.
 	if _, err := get[api.CheckReport](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", nil); err != nil {
 		return nil, explainUnknownRoute(err)
 	}
@@ -64,16 +64,17 @@ func (c *Client) ExpiredBackups(ctx context.Context, name string) ([]api.Backup,
 // InitBackupTarget makes a backup target adopt the repository at its location, or initialises a repository if there is
 // none. If the target already has its repository, the call acts like CheckBackupTarget.
 func (c *Client) InitBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
-	return c.runTargetChore(ctx, "initialise backup target "+name, name, "init", struct{}{})
+	return c.runBackupTargetTask(ctx, "initialise backup target "+name, name, "init", struct{}{})
 }
 
 // BackUpMesh has the leader back up the mesh to a target. It waits like CheckBackupTarget.
 func (c *Client) BackUpMesh(ctx context.Context, target string) (api.BackupChore, error) {
-	return c.runTargetChore(ctx, "back up the mesh to "+target, target, "mesh", struct{}{})
+	return c.runBackupTargetTask(ctx, "back up the mesh to "+target, target, "mesh", struct{}{})
 }
 
-// runTargetChore posts to an API route of a backup target, and waits until the chore that the request starts has ended.
-func (c *Client) runTargetChore(ctx context.Context, operation, name, route string, body any) (api.BackupChore, error) {
+// runBackupTargetTask starts a maintenance task on a backup target through the given API route, and waits until the task has
+// ended.
+func (c *Client) runBackupTargetTask(ctx context.Context, operation, name, route string, body any) (api.BackupChore, error) {
 	before, err := postOnce[api.BackupChore](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/"+route, body)
 	if err != nil {
 		return before, explainUnknownRoute(err)
@@ -99,8 +100,8 @@ func (c *Client) runTargetChore(ctx context.Context, operation, name, route stri
 	return before, ctx.Err()
 }
 
-// RestorePackages pushes the packages in a directory from a backup of the mesh, and returns their
-// number. Each file is named by the digits of its digest, and is sent as it is.
+// RestorePackages uploads the packages in dir, a directory from a backup of the mesh, and returns their number. Each file
+// must be named by its hex digest, and is uploaded unchanged.
 func (c *Client) RestorePackages(ctx context.Context, dir string) (int, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -141,7 +142,7 @@ func (c *Client) pushBackedUpPackage(ctx context.Context, digest string, content
 	if err := agent.PutArtifact(ctx, digest, "", content, size); err != nil {
 		return err
 	}
-	_, err = c.awaitSpread(ctx, digest)
+	_, err = c.awaitReplication(ctx, digest)
 	return err
 }
 

@@ -14,13 +14,15 @@ import (
 func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.VerifyResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.VerifyResponse](ctx, c, appPath(app, "verify"), query, struct{}{})
-	judge := func(_ context.Context, list []AppStatus) verdict { return judgeProofs(target, resp, list, time.Now()) }
+	judge := func(_ context.Context, list []AppStatus) verdict {
+		return judgeTestRestores(target, resp, list, time.Now())
+	}
 	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeProofs checks whether the requested test restores (proofs) have ended. A running proof always counts as progress,
+// judgeTestRestores checks whether the requested test restores (proofs) have ended. A running proof always counts as progress,
 // because its host limits the time of each step.
-func judgeProofs(target string, asked api.VerifyResponse, list []AppStatus, now time.Time) verdict {
+func judgeTestRestores(target string, asked api.VerifyResponse, list []AppStatus, now time.Time) verdict {
 	if len(list) == 0 {
 		return deletedVerdict(target)
 	}

@@ -107,7 +107,7 @@ func (b imageBuilder) saveImage(ctx context.Context, tag, file string) error {
 		return b.run(ctx, b.command(ctx, "push", "--quiet", tag, "docker-archive:"+file), func(string) {})
 	}
 
-	out, err := os.Create(file) // the builder may not see this directory, as Docker's snap does not
+	out, err := os.Create(file) // write the file here: a confined builder, such as Docker's snap, may not see the path
 	if err != nil {
 		return err
 	}

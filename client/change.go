@@ -37,7 +37,7 @@ const (
 	OutcomeFailed     Outcome = "failed"      // a copy, a job or a transfer has failed for good
 	OutcomeNoPlace    Outcome = "no_place"    // no host takes a copy; the other copies are as declared
 	OutcomeStopped    Outcome = "stopped"     // the app is declared, but a user has stopped it
-	OutcomeSuperseded Outcome = "superseded"  // somebody else has changed or deleted its object
+	OutcomeSuperseded Outcome = "superseded"  // somebody else has changed or deleted the object of the change
 	OutcomeTimedOut   Outcome = "timed_out"   // the change is still under way
 	OutcomeUnknown    Outcome = "unknown"     // the agent's answer was lost, or the context has ended
 )
@@ -52,7 +52,7 @@ type ChangeError struct {
 }
 
 func (e *ChangeError) Error() string {
-	if e.err == nil { // made by a caller, as in a test
+	if e.err == nil { // a caller built this error without a cause, as in a test
 		return string(e.Outcome)
 	}
 	return e.err.Error()
@@ -66,7 +66,7 @@ type waitGoal struct {
 	app        string            // the app to watch; empty: all apps
 	host       string            // the host that is being drained, if any
 	resultApps map[string]string // its keys are the apps to put into the Result; nil: all watched apps
-	// judge checks the latest status. It gets a nil list if the app does not exist.
+	// judge decides from the latest app status whether the goal is reached. It gets a nil list if the app does not exist.
 	judge                 func(context.Context, []AppStatus) verdict
 	progressResetsTimeout bool      // progress restarts the timeout, even one that the caller gave
 	limit                 waitLimit // applies if the caller gives no timeout
@@ -87,7 +87,7 @@ func rolloutGoal(versions map[string]string, timeout time.Duration) waitGoal {
 	g.judge = func(_ context.Context, list []AppStatus) verdict { return judgeRollout(versions, list) }
 	for app := range versions {
 		if len(versions) == 1 {
-			g.app = app // one app needs no list of all
+			g.app = app // watch only this app instead of listing all apps
 		}
 	}
 	return g
@@ -107,8 +107,8 @@ func newChange[R any](c *Client, resp R, err error, g waitGoal) (*Change[R], err
 // Wait follows the change until it has succeeded or cannot succeed, over restarts of the agent and
 // changes of the leader. Copies that wait for a host that is off or drained do not fail it.
 //
-// A timeout of 0 is the default of the matching ganglion command, and another value is that
-// command's --timeout. The error is a *ChangeError.
+// timeout acts like the --timeout flag of the matching ganglion command, and 0 selects that command's default. The error is
+// a *ChangeError.
 func (ch *Change[R]) Wait(ctx context.Context, timeout time.Duration) (Result, error) {
 	bound := ch.goal.limit
 	if timeout > 0 {
@@ -136,7 +136,7 @@ func (c *Client) awaitGoal(ctx context.Context, g waitGoal, bound waitLimit) (Re
 			list = nil
 		case ctx.Err() != nil:
 			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: interruptedError{ctx.Err()}}
-		case waiting.Err() != nil && last.waitReason == "" && last.finalError() != nil: // done, but not yet stable
+		case waiting.Err() != nil && last.waitReason == "" && last.finalError() != nil: // the timeout came while waiting for a failure to persist; report that failure
 			return Result{}, last.finalError()
 		case waiting.Err() != nil:
 			return Result{}, &ChangeError{Outcome: OutcomeTimedOut, err: fmt.Errorf("not done after %s: %s", bound.timeout, last.waitReason)}

@@ -34,9 +34,9 @@ const DefaultSocket = "/run/ganglion/agent.sock"
 
 // Config configures a Client. The zero value calls the agent that the ganglion command calls.
 type Config struct {
-	// Addr is unix:PATH, or https://HOST:PORT, or several of the latter with commas. The default is
-	// GANGLION_ADDR, or else the hosts of a login; a host of a mesh uses DefaultSocket instead.
-	// https uses the credentials of ganglion login, or GANGLION_CERT, GANGLION_KEY and GANGLION_CA.
+	// Addr is the agent's address: unix:PATH, or one or more https://HOST:PORT separated by commas. The default is
+	// GANGLION_ADDR. Without that, a host of a mesh uses DefaultSocket, and another machine uses the hosts of its saved
+	// login. https uses the credentials of ganglion login, or GANGLION_CERT, GANGLION_KEY and GANGLION_CA.
 	Addr string
 	// Login is the name of a login, as for --login. The default is GANGLION_LOGIN.
 	Login string

@@ -20,9 +20,9 @@ type Verb string
 
 // The verbs of Control.
 const (
-	Stop    Verb = "stop"    // the app stays declared
-	Start   Verb = "start"   // after Stop
-	Restart Verb = "restart" // by the app's update rule; a job runs again
+	Stop    Verb = "stop"    // stops the copies; the app stays declared
+	Start   Verb = "start"   // starts stopped copies again
+	Restart Verb = "restart" // restarts the copies according to the app's update settings; a job runs again
 )
 
 // validate refuses a verb or target that the agent would misread: the target "web/" would address all copies, and an unknown
@@ -56,7 +56,7 @@ func (c *Client) Control(ctx context.Context, verb Verb, target string) (*Change
 type controlAction struct {
 	verb     Verb
 	app      string
-	copy     string // its ID; empty: all copies
+	copy     string // ID of the affected copy, such as web/2; empty: all copies
 	revision uint64
 }
 
@@ -64,7 +64,7 @@ type controlAction struct {
 // writes to its mirror, and while a restarted job is running or waiting to retry.
 func (a controlAction) pausesTimeout(st AppStatus) bool {
 	awaitsRun := a.verb == Restart && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule)
-	return anyCopyIs(st, topology.CopyStopping) || a.finalMirrorSyncReason(st) != "" || awaitsRun && anyCopyIs(st, topology.CopyRunning, topology.CopyBackoff)
+	return anyCopyInState(st, topology.CopyStopping) || a.finalMirrorSyncReason(st) != "" || awaitsRun && anyCopyInState(st, topology.CopyRunning, topology.CopyBackoff)
 }
 
 // judge checks whether the stop, start or restart has taken effect.
@@ -73,7 +73,8 @@ func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 		return deletedVerdict(a.app)
 	}
 	st := list[0]
-	// A start, or a restart of one copy, does not release a held rollout. But the cause may have been fixed by now.
+	// A start, or a restart of one copy, does not release a held rollout. It may still succeed, because the cause of the
+	// hold may have been fixed.
 	held := st.State == topology.AppHeld && a.verb != Stop
 	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
 	if held && (a.verb == Restart && a.copy == "" || unplaced) {
@@ -83,7 +84,7 @@ func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 	if a.verb != Stop && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule) {
 		return a.judgeJob(st)
 	}
-	if err := a.startFailure(st); err != nil { // the failure must persist, because it may predate the request
+	if err := a.startFailure(st); err != nil { // fail only if the failure persists, because it may predate the request
 		return verdict{done: true, stableFor: outcomeDelay, shortfall: err, waitReason: statustext.NotSteady(st)}
 	}
 	if a.copy == "" && a.verb != Stop && !held {
@@ -97,7 +98,7 @@ func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 		if a.copy != "" && a.verb != Stop && cp.NoPlace != "" {
 			return failedVerdict(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.Waits(cp, nil))
 		}
-		if a.verb == Stop && !isAtRest(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
+		if a.verb == Stop && !isStoppedOrLost(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
 			return verdict{waitReason: statustext.Copy(cp)}
 		}
 	}
@@ -131,7 +132,7 @@ func (a controlAction) startFailure(st AppStatus) error {
 		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
 		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
 			return heldVerdict(st).fail
-		// with several copies, this one may not have been restarted yet
+		// Fail only if a single copy is concerned. Among several, a failed copy may not have been restarted yet.
 		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1):
 			return failedVerdict(OutcomeFailed, st, "%s cannot run: %s", a.app, statustext.Copy(cp)).fail
 		}
@@ -190,8 +191,8 @@ func outcomeVerb(o topology.RunOutcome) string {
 	return "been " + string(o)
 }
 
-// isAtRest reports whether a copy has no process, or is on a lost host.
-func isAtRest(cp CopyStatus) bool {
+// isStoppedOrLost reports whether a copy has no process, or is on a lost host.
+func isStoppedOrLost(cp CopyStatus) bool {
 	rests := cp.State == topology.CopyStopped || cp.State == topology.CopyPending || cp.State == topology.CopyFailed
 	return cp.State == topology.CopyLost || cp.Pid == 0 && rests
 }

@@ -93,14 +93,14 @@ func (m presentApps) hasVolume(app, volume string) bool {
 	return exists
 }
 
-// isArriving reports whether an app is new to the mesh, or still waits for its data.
-func (m presentApps) isArriving(app string) bool {
+// isNewOrAwaitingData reports whether an app is new to the mesh, or still waits for its initial volume data.
+func (m presentApps) isNewOrAwaitingData(app string) bool {
 	return m.specs[app].Name == "" || slices.Contains(m.awaitingData, app)
 }
 
 // awaitsContent reports whether a volume may still get its initial content.
 func (m presentApps) awaitsContent(app, volume string) bool {
-	return m.isArriving(app) || !m.hasVolume(app, volume)
+	return m.isNewOrAwaitingData(app) || !m.hasVolume(app, volume)
 }
 
 // appsAwaitingData returns the apps that must not start before the data is copied: apps with a new volume, the apps
@@ -114,7 +114,7 @@ func appsAwaitingData(apps []intent.App, list []volumeTransfer, mesh presentApps
 		}
 	}
 
-	// Add the partners of held apps, until no more are found.
+	// Also keep stopped every app that must share a host with a waiting app, until no more are found.
 	for grown := len(held) > 0; grown; {
 		before := len(held)
 		for _, a := range apps {
@@ -129,7 +129,7 @@ func appsAwaitingData(apps []intent.App, list []volumeTransfer, mesh presentApps
 
 	var names []string
 	for _, a := range apps {
-		if held[a.Name] || mesh.isArriving(a.Name) && len(held) > 0 || slices.Contains(mesh.awaitingData, a.Name) {
+		if held[a.Name] || mesh.isNewOrAwaitingData(a.Name) && len(held) > 0 || slices.Contains(mesh.awaitingData, a.Name) {
 			names = append(names, a.Name)
 		}
 	}
@@ -171,7 +171,7 @@ func (dep *Deployment) newDataPlan(ctx context.Context) (plan dataPlan, _ error)
 		}
 	}
 	for _, a := range d.Intents.Apps {
-		if mesh.isArriving(a.Name) {
+		if mesh.isNewOrAwaitingData(a.Name) {
 			plan.services = append(plan.services, a.Service)
 		}
 	}
@@ -304,7 +304,7 @@ func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volume
 	})
 	switch {
 	case end.Exists:
-		if err = dep.checkCopied(ctx, id, t, content); err == nil {
+		if err = dep.checkVolumeMatchesSource(ctx, id, t, content); err == nil {
 			c.noteVolumeExists(t)
 		}
 	case err == nil:
@@ -313,15 +313,15 @@ func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volume
 	return err
 }
 
-// checkCopied fails if a volume that an interrupted apply filled now differs from its source. In that case the project has
+// checkVolumeMatchesSource fails if a volume that an interrupted apply filled now differs from its source. In that case the project has
 // run in Docker or podman since, and its volumes would hold data from different points in time.
-func (dep *Deployment) checkCopied(ctx context.Context, id string, t volumeTransfer, content engine.Content) error {
+func (dep *Deployment) checkVolumeMatchesSource(ctx context.Context, id string, t volumeTransfer, content engine.Content) error {
 	c := dep.client
 	history, err := c.History(ctx, t.app)
 	ran := func(v api.AppVersion) bool {
 		return slices.Contains([]topology.Outcome{topology.OutcomeDone, topology.OutcomeHeld, topology.OutcomeRolledBack}, topology.Outcome(v.Outcome))
 	}
-	if err != nil || slices.ContainsFunc(history, ran) { // the app has written to it
+	if err != nil || slices.ContainsFunc(history, ran) { // the app has run and written to the volume, so a comparison means nothing
 		return err
 	}
 

@@ -10,7 +10,7 @@ import (
 // countdown is a timer that can be paused.
 type countdown struct {
 	timer *time.Timer
-	left  time.Duration // the time that remained at the moment in since
+	left  time.Duration // the time that remained when the countdown was last paused or resumed
 	since time.Time     // when the countdown last resumed; zero while it is paused
 }
 
@@ -35,7 +35,7 @@ func (c *countdown) pause(on bool) {
 	}
 }
 
-// anyCopyIs reports whether a copy of an app is in one of the states.
-func anyCopyIs(st AppStatus, states ...topology.CopyState) bool {
+// anyCopyInState reports whether a copy of an app is in one of the states.
+func anyCopyInState(st AppStatus, states ...topology.CopyState) bool {
 	return slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return slices.Contains(states, cp.State) })
 }

@@ -36,7 +36,7 @@ func (c *Client) CopyFromWith(ctx context.Context, target, path, dest string, o 
 	if o.Owners && os.Geteuid() != 0 {
 		return api.Invalidf("only root can give files their owners; run the command as root")
 	}
-	root, name, err := openLocal(dest)
+	root, name, err := openLocalRoot(dest)
 	if err != nil {
 		return escapedError{err}
 	}
@@ -74,7 +74,7 @@ func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o 
 	if _, err := os.Stat(source); err != nil {
 		return escapedError{err}
 	}
-	root, name, err := openLocal(source)
+	root, name, err := openLocalRoot(source)
 	if err != nil {
 		return escapedError{err}
 	}
@@ -120,7 +120,7 @@ func (c *Client) upload(ctx context.Context, target string, start api.CpStart, l
 		return frames.End, c.finishFileCopy(ctx, 0, err)
 	}
 
-	_ = cmp.Or(out.Flush(), api.WriteFrame(w, api.FrameStdin, nil), w.Close()) // the answer explains a failure
+	_ = cmp.Or(out.Flush(), api.WriteFrame(w, api.FrameStdin, nil), w.Close()) // if this fails, the agent's answer gives the reason
 	err = <-ended
 	return frames.End, c.finishFileCopy(ctx, skipped, err)
 }
@@ -162,9 +162,9 @@ func (c *Client) finishFileCopy(ctx context.Context, skipped int, err error) err
 	return nil
 }
 
-// openLocal opens a local path as a root if it is a directory, and else opens its parent directory. It also returns the
+// openLocalRoot opens a local path as a root if it is a directory, and else opens its parent directory. It also returns the
 // name of the path relative to that root.
-func openLocal(path string) (root *os.Root, name string, err error) {
+func openLocalRoot(path string) (root *os.Root, name string, err error) {
 	slash := ""
 	if strings.HasSuffix(path, "/") || strings.HasSuffix(path, "/.") {
 		slash = "/"

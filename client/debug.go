@@ -21,7 +21,7 @@ import (
 
 const (
 	debugConcurrency = 32               // hosts that are asked at the same time
-	debugHostTimeout = 15 * time.Second // for one host, in addition to the time of its CPU profile
+	debugHostTimeout = 15 * time.Second // time allowed for one host's answer, in addition to its CPU profile
 	debugTimeout     = 3 * time.Minute
 	debugMaxBytes    = 256 << 20
 	// debugEvents is the most events to collect in total. It is divided evenly among the hosts.
@@ -30,20 +30,20 @@ const (
 
 // DebugOptions configures Client.Debug.
 type DebugOptions struct {
-	Hosts   []string      // none: all
-	CPU     time.Duration // of each host's CPU profile, at most api.MaxDebugCPU; 0: none
-	Timeout time.Duration // for all hosts; default 3 minutes
+	Hosts   []string      // the hosts to collect from; empty: all hosts
+	CPU     time.Duration // duration of each host's CPU profile, at most api.MaxDebugCPU; 0: no profile
+	Timeout time.Duration // time limit for collecting from all hosts; default 3 minutes
 	// MaxBytes bounds the unpacked size of the hosts' files; default 256 MiB.
 	MaxBytes int
-	Version  string // of the calling program
+	Version  string // version of the calling program, recorded in the archive's index
 }
 
 // DebugIndex describes the content of an archive written by Client.Debug. The archive contains it as index.json.
 type DebugIndex struct {
 	Taken     time.Time       `json:"taken"`
 	Version   string          `json:"version"`
-	Hosts     []api.DebugHost `json:"hosts"`     // all that the agent knows
-	Collected []string        `json:"collected"` // the hosts that the archive has
+	Hosts     []api.DebugHost `json:"hosts"`     // all hosts that the agent knows, whether collected or not
+	Collected []string        `json:"collected"` // the hosts whose files are in the archive
 	Missing   []DebugGap      `json:"missing"`
 }
 
@@ -105,17 +105,18 @@ func selectDebugHosts(known []api.DebugHost, names []string) ([]api.DebugHost, e
 	return slices.DeleteFunc(slices.Clone(known), func(h api.DebugHost) bool { return len(names) > 0 && !slices.Contains(names, h.Name) }), nil
 }
 
-// debugPart is one host's answer to the request for its debug files.
-type debugPart struct {
+// hostDebugResult is one host's answer to the request for its debug files.
+type hostDebugResult struct {
 	api.DebugFiles
 	host string
 	err  error
 }
 
-// askDebugHosts yields one part for each host, also after ctx has ended. Read the channel to its end.
-func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost, cpu time.Duration) <-chan debugPart {
+// askDebugHosts requests the debug files of the hosts concurrently. The returned channel delivers one result per host, even
+// after ctx has ended, and the caller must drain it.
+func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost, cpu time.Duration) <-chan hostDebugResult {
 	q := url.Values{"cpu": {cpu.String()}, "events": {strconv.Itoa(min(api.MaxDebugEvents, debugEvents/max(len(hosts), 1)))}}
-	parts, slots := make(chan debugPart), make(chan struct{}, debugConcurrency)
+	parts, slots := make(chan hostDebugResult), make(chan struct{}, debugConcurrency)
 	go func() {
 		defer close(parts)
 		var asking sync.WaitGroup
@@ -126,7 +127,7 @@ func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost
 				defer func() { <-slots }()
 				ctx, cancel := context.WithTimeoutCause(ctx, cpu+debugHostTimeout, fmt.Errorf("no answer within %v (gossip: %s)", cpu+debugHostTimeout, h.Status))
 				defer cancel()
-				part := debugPart{host: h.Name}
+				part := hostDebugResult{host: h.Name}
 				if err := agent.Get(ctx, "/v1/debug/"+url.PathEscape(h.Name), q, &part.DebugFiles); err != nil {
 					part.err = cmp.Or(context.Cause(ctx), err)
 				}
@@ -148,7 +149,7 @@ type debugArchive struct {
 
 var errDebugFull = errors.New("the archive has reached its size limit; name the host")
 
-func (a *debugArchive) addHost(p debugPart) {
+func (a *debugArchive) addHost(p hostDebugResult) {
 	size := 0
 	for name, data := range p.Files {
 		size += len(data)

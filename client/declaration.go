@@ -32,13 +32,13 @@ type Declaration struct {
 	// Pull overrides Run.Pull. It holds either one pull policy for all apps, or the names of the services or apps whose
 	// images are pulled. In the second case the other apps keep their current images.
 	Pull []string
-	// ConfirmUpgrade decides whether a moved tag may upgrade apps that write data and have no Run.Pull.
-	// If it returns false, they keep their image. Nil: they are upgraded, with a warning.
+	// ConfirmUpgrade is called when an image tag points to new content that would upgrade apps that write data and have no
+	// pull policy. If it returns false, those apps keep their image. If it is nil, they are upgraded with a warning.
 	ConfirmUpgrade func(MovedTag) bool
 	// Secrets holds secret values by name, which Apply stores together with the apps. They belong to Set. A value must not
 	// be empty, and is sent only if an app of Intents declares that secret.
 	Secrets map[string][]byte
-	// Take allows the apply to replace intents of other sets, and to move them to Set.
+	// Take allows the apply to replace declarations that belong to another set of apps, and to move them into this set.
 	Take bool
 	// Keep lists apps of the set that Prune must not remove: the services of a Compose project's inactive profiles.
 	Keep []string
@@ -53,7 +53,7 @@ type Declaration struct {
 
 // Project describes the Compose project of a Declaration.
 type Project struct {
-	Dropped []string // the apps of its set that its files no longer have
+	Dropped []string // the project's deployed apps that its Compose files no longer declare
 	// Stranger is set if the files share so few services with the deployed set that they may be a different project with
 	// the same name.
 	Stranger bool
@@ -64,13 +64,15 @@ type Project struct {
 
 // LoadOptions are the options of LoadWith.
 type LoadOptions struct {
-	Set     string // becomes Declaration.Set, and names a Compose project
-	Take    bool   // becomes Declaration.Take
+	Set     string // the name of the set of apps (Declaration.Set), and of a Compose project
+	Take    bool   // allows replacing declarations of other sets; see Declaration.Take
 	Project ProjectOptions
-	Pull    []string // becomes Declaration.Pull
-	// Offline reads a Compose project as a new one, and asks no agent. The result is for Validate.
+	Pull    []string // overrides the image pull policies; see Declaration.Pull
+	// Offline loads a Compose project as if it had never been deployed, and contacts no agent. Use the result only with
+	// Client.Validate.
 	Offline bool
-	// From reads a Compose project for the mesh of a snapshot. The result is for PlanFromBackup.
+	// From is a snapshot of a mesh against which a Compose project is loaded, in place of the running mesh. Use the result
+	// with Client.PlanFromBackup.
 	From *topology.Backup
 
 	lenient bool // if the mesh does not answer, load as with Offline
@@ -144,7 +146,7 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 		return err
 	}
 	for _, job := range buildJobs(in, d.Path) {
-		if err := job.checkContext(); err != nil { // the image may have been pushed
+		if err := job.checkContext(); err != nil { // only warn, because a pushed image can stand in for the build
 			c.notifyf(NoticeWarning, "%v", err)
 		}
 	}
@@ -157,7 +159,7 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 		return err
 	}
 	for _, f := range found {
-		if f.Kind != reflexes.LintUnknown { // the mesh may have that app or sense
+		if f.Kind != reflexes.LintUnknown { // skip unknown apps and senses, which may already exist in the mesh
 			c.notifyf(NoticeWarning, "%s", api.WarningText(f))
 		}
 	}

@@ -34,7 +34,7 @@ type Deployment struct {
 	packages *packageSet
 	images   *imageSet
 	pushed   bool
-	planOnly bool // it will not be applied, so it must not start a stopped Docker
+	planOnly bool // the deployment will not be applied, so it must not start a stopped Docker daemon
 
 	engines    localEngines
 	leavesData bool
@@ -49,7 +49,7 @@ func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error
 }
 
 func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*Deployment, error) {
-	if d.Project != nil && d.Project.compareErr != nil { // its apps might duplicate those that an earlier release deployed
+	if d.Project != nil && d.Project.compareErr != nil { // an uncompared project might duplicate apps that an earlier release deployed
 		return nil, d.Project.compareErr
 	}
 	dep, err := c.prepareOffline(ctx, d)
@@ -78,7 +78,7 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 		return nil, err
 	}
 	d.Secrets = secrets
-	d.Intents.Apps = slices.Clone(d.Intents.Apps) // digests must not reach the caller's apps
+	d.Intents.Apps = slices.Clone(d.Intents.Apps) // clone, so that filling in digests does not modify the caller's apps
 	if err := applyPullPolicy(d.Intents.Apps, d.Pull); err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (dep *Deployment) Push(ctx context.Context) error {
 
 	err := dep.packages.push(ctx)
 	if err == nil {
-		dep.images.reportMoved()
+		dep.images.reportChangedDigests()
 		err = dep.images.push(ctx)
 	}
 	if err != nil {
@@ -143,7 +143,7 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 
 	agreed := req
 	agreed.PartVolumes = true
-	resp, err := postWithPartConsent[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
+	resp, err := postWithVolumeConsent[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
 	if err == nil {
 		err = dep.images.nameImportedImages(ctx)
 	}
@@ -159,14 +159,14 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 func applyGoal(versions map[string]string, deadline time.Duration) waitGoal {
 	g := rolloutGoal(versions, deadline)
 	g.progressResetsTimeout, g.limit.resetsOnProgress = false, true
-	g.limit.pauses = func(st AppStatus) bool { return versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping) }
+	g.limit.pauses = func(st AppStatus) bool { return versions[st.App] != "" && anyCopyInState(st, topology.CopyStopping) }
 	return g
 }
 
-// postWithPartConsent posts the request plain. If the leader refuses it because an app would lose sight of files in its
-// volumes, and agrees is set, it posts agreed, which has PartVolumes set. It cannot send agreed first, because leaders of
-// earlier releases refuse that field.
-func postWithPartConsent[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
+// postWithVolumeConsent posts a change that may cut an app off from files in its volumes. It first sends the request in plain.
+// If the leader refuses for that reason and the user agrees, it sends the request in agreed, which has PartVolumes set. Two
+// steps are needed because leaders of earlier releases reject that field.
+func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
 	resp, err := postOnce[T](ctx, c, path, plain)
 	refusal, ok := errors.AsType[*api.Error](err)
 	if !ok || len(refusal.Parted) == 0 || !agrees {

@@ -25,7 +25,8 @@ func explainUnknownRoute(err error) error {
 	return err
 }
 
-// explainUnknownMethod is explainUnknownRoute for a path that earlier agents know only with another HTTP method.
+// explainUnknownMethod replaces the error for an unknown API route or HTTP method by advice to upgrade. It serves paths that
+// earlier agents know only with another method.
 func explainUnknownMethod(what string, err error) error {
 	if isUnknownRoute(err) || err != nil && strings.HasPrefix(err.Error(), "agent answered 405") {
 		return fmt.Errorf("%s: this agent or the leader is of an earlier release; upgrade it (ganglion hosts shows the versions)", what)
@@ -41,9 +42,9 @@ func explainUnknownRole(err error) error {
 	return err
 }
 
-// addLaterFields fills in the status fields that leaders up to release 0.2 do not send. It derives them from the message
+// backfillStatusFields fills in the status fields that leaders up to release 0.2 do not send. It derives them from the message
 // texts of those releases, which can no longer change, and keeps any field that the leader has set.
-func addLaterFields(st *AppStatus) {
+func backfillStatusFields(st *AppStatus) {
 	var n int
 	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &n); err == nil && st.FailedCopy == "" {
 		st.FailedCopy = fmt.Sprintf("%s/%d", st.App, n)
@@ -62,8 +63,8 @@ func addLaterFields(st *AppStatus) {
 	}
 }
 
-// addMissingKind fills in api.Error.Missing from the message text, because earlier releases do not send that field.
-func addMissingKind(err error) error {
+// backfillNotFoundKind fills in api.Error.Missing from the message text, because earlier releases do not send that field.
+func backfillNotFoundKind(err error) error {
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Missing == "" {
 		if _, kind, _ := strings.Cut(e.Message, ": there is no such "); kind == "app" || kind == "host" {
 			e.Missing = kind

@@ -20,8 +20,8 @@ import (
 // project.
 type localEngines struct {
 	project     engine.Project
-	all         []*engine.Engine // those that have answered
-	withProject *engine.Engine   // the first that has the project, or nil
+	all         []*engine.Engine // the container engines that have answered
+	withProject *engine.Engine   // the first engine that has the Compose project, or nil
 	firstErr    error            // the error of the first engine that is installed but did not answer
 }
 
@@ -33,7 +33,7 @@ func (c *Client) engineCommands() (map[string]string, error) {
 		if path := c.lookPath(name); path != "" && (chosen == "" || chosen == name) {
 			paths[name] = path
 		} else if chosen != name && filepath.Base(chosen) == name {
-			paths[name], _ = filepath.Abs(chosen) // without a working directory, the engine does not answer
+			paths[name], _ = filepath.Abs(chosen) // if this fails, the path stays empty and the engine counts as not answering
 		}
 	}
 	if len(paths) == 0 && chosen != "" && chosen != "none" {
@@ -110,7 +110,7 @@ func (dep *Deployment) prepareEngineImport(ctx context.Context, paths map[string
 	if err := dep.images.resolveOnline(ctx, &dep.decl.Intents); err != nil {
 		return err
 	}
-	if err = dep.checkDataSource(mesh); err == nil { // the images may have added volumes
+	if err = dep.checkDataSource(mesh); err == nil { // check again, because the images may have added volumes
 		dep.warnOfUncopiedData(mesh)
 	}
 	return err
@@ -129,8 +129,9 @@ func (dep *Deployment) volumesStartingEmpty(mesh presentApps, list []volumeTrans
 	return names
 }
 
-// LeavesData reports whether Apply would start a volume empty for which Docker or podman has files,
-// or for which Declaration.CopyData has found none. Prepare has named such volumes in warnings.
+// LeavesData reports whether Apply may leave existing data behind. That is so if a volume would start empty although Docker
+// or podman has files for it, or if Declaration.CopyData is set and no files were found for a volume. Prepare has warned
+// about each such volume.
 func (dep *Deployment) LeavesData() bool { return dep.leavesData }
 
 // warnOfDataLeftBehind warns about each new volume that starts empty although Docker or podman has data for it.
@@ -176,7 +177,7 @@ func (dep *Deployment) warnOfUncopiedData(mesh presentApps) {
 
 	list, unmatched := dep.volumeTransfers()
 	for _, h := range unmatched {
-		if mesh.isArriving(h.app) {
+		if mesh.isNewOrAwaitingData(h.app) {
 			warn("%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service", h.app, h.Part, textfile.AsTyped(h.At))
 		}
 	}

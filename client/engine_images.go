@@ -32,7 +32,7 @@ func (dep *Deployment) importEngineImages(ctx context.Context, mesh presentApps)
 	s.imported = map[string]engineImage{}
 	for i := range dep.decl.Intents.Apps {
 		app := &dep.decl.Intents.Apps[i]
-		if !mesh.isArriving(app.Name) {
+		if !mesh.isNewOrAwaitingData(app.Name) {
 			continue
 		}
 		if err := s.importEngineImage(ctx, e, app); err != nil {
@@ -53,8 +53,8 @@ func (s *imageSet) importEngineImage(ctx context.Context, e localEngines, app *i
 		return nil
 	}
 
-	// Apps that ran the same image share one entry. Another app's image of this name is unaffected, because it lacks this
-	// pin.
+	// Apps that ran the same image share one entry, keyed by the engine's image ID in pinnedDigest. Other apps that use this
+	// image name lack that key, and are unaffected.
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool { return im.name == name && im.pinnedDigest == e.withProject.Name+ran.ID })
 	if i < 0 {
 		src, err := s.readBuiltImage(ctx, imageBuilder{e.withProject.Name, e.withProject.Path}, ran.ID, s.archsFor(name))
@@ -64,7 +64,7 @@ func (s *imageSet) importEngineImage(ctx context.Context, e localEngines, app *i
 		}
 		s.client.warnOfMissingArchs(name, src)
 		if built {
-			src.Image.Platforms[0].ID = "" // as in runBuild, so that the same build is no change
+			src.Image.Platforms[0].ID = "" // the ID includes the build time, so an identical rebuild would count as a change
 		}
 		im, err := newResolvedImage(name, src.Image, src)
 		im.pinnedDigest, i, s.images = e.withProject.Name+ran.ID, len(s.images), append(s.images, im)
@@ -101,14 +101,14 @@ func (s *imageSet) nameImportedImages(ctx context.Context) error {
 	return nil
 }
 
-// preferPresent returns the app's current image instead of the pulled one if they differ only in the compression of their
+// keepCurrentIfSameContent returns the app's current image instead of the pulled one if they differ only in the compression of their
 // layers. So the first apply after an import from Docker or podman does not see a moved tag.
-func (s *imageSet) preferPresent(ctx context.Context, app intent.App, pulled *resolvedImage) *resolvedImage {
+func (s *imageSet) keepCurrentIfSameContent(ctx context.Context, app intent.App, pulled *resolvedImage) *resolvedImage {
 	before := s.currentImage(app)
 	if !s.online || pulled.source == nil || intent.IsImagePath(pulled.name) || before.App != app.Name || before.Digest == pulled.digest {
 		return pulled
 	}
-	present, err := s.fromMesh(ctx, pulled.name, before.Digest)
+	present, err := s.loadFromMesh(ctx, pulled.name, before.Digest)
 	if err != nil || !slices.EqualFunc(present.image.Platforms, pulled.image.Platforms, func(a, b image.Platform) bool { return a.ID != "" && a.ID == b.ID }) {
 		return pulled
 	}

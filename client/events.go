@@ -14,14 +14,14 @@ import (
 // Event is a recorded event. Its Payload method returns the typed data, such as *events.AppRestarted.
 type Event struct {
 	events.Event
-	JSON []byte `json:"-"` // as the agent sent it, with the fields of later releases
+	JSON []byte `json:"-"` // the raw event from the agent, including fields that only later releases know
 }
 
 // EventOptions selects events. The zero value selects all past events.
 type EventOptions struct {
-	Filter  string               // a subject pattern without ganglion.MESH., such as app.web.>
+	Filter  string               // a NATS subject pattern such as "app.web.>", without the prefix "ganglion.MESH."
 	Follow  bool                 // keep streaming new events; past events are then sent only with Since
-	Since   time.Duration        // how far back
+	Since   time.Duration        // maximum age of the past events to return
 	Missing func(hosts []string) // is called with the hosts whose event logs could not be read
 }
 
@@ -32,7 +32,7 @@ func (c *Client) Events(ctx context.Context, o EventOptions) iter.Seq2[Event, er
 }
 
 func (c *Client) streamEvents(ctx context.Context, path string, o EventOptions) iter.Seq2[Event, error] {
-	query := queryOf("filter", o.Filter, "follow", flagText(o.Follow), "since", positiveText(o.Since))
+	query := queryOf("filter", o.Filter, "follow", flagText(o.Follow), "since", formatIfPositive(o.Since))
 	f := follower[Event]{label: "events", path: path, query: query, past: max(o.Since, 0), parse: func(line []byte) (Event, error) {
 		line = bytes.Clone(line) // the stream reuses its buffer
 		e, err := events.Parse(line)

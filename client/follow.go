@@ -44,7 +44,7 @@ type follower[T any] struct {
 	past time.Duration
 
 	from         time.Time     // a resumed request reaches back to this time; zero: to the beginning
-	margin       time.Duration // a resumed request reaches this much further back
+	margin       time.Duration // extra time that a resumed request reaches back, to cover its own latency
 	resumes      bool          // an agent has answered before, so the next request is a resume
 	reportedLoss bool          // the user has been told that no host answers
 }
@@ -112,12 +112,12 @@ func (f *follower[T]) readOnce(ctx context.Context, yield func(T, error) bool) (
 	}
 
 	head := func(http.Header) {
-		if opened { // these are the trailers
+		if opened { // the second call of this function delivers the HTTP trailers
 			return
 		}
 		opened, f.resumes = true, true
 		took := time.Since(asked)
-		if tooLate = replays && !f.from.IsZero() && took > f.margin; tooLate { // the replay would begin after f.from
+		if tooLate = replays && !f.from.IsZero() && took > f.margin; tooLate { // the agent answered so late that its replay may leave a gap; retry with more margin
 			f.margin = 2 * took
 			cancel()
 		} else if f.margin = minReplayMargin; replays {
@@ -132,7 +132,7 @@ func (f *follower[T]) readOnce(ctx context.Context, yield func(T, error) bool) (
 		}
 		v, err := f.parse(line)
 		if err != nil {
-			return !json.Valid(line) || yield(v, err) // a break leaves a part of a line
+			return !json.Valid(line) || yield(v, err) // ignore the partial line that a broken connection leaves
 		}
 		if time.Since(asked) > replayWindow {
 			f.from = time.Now().Add(-replayWindow)
@@ -179,7 +179,7 @@ func (eventPosition) resume(url.Values) {}
 type logPosition map[string]copyLogPosition
 
 type copyLogPosition struct {
-	highWaterMark        // for agents of earlier releases, which ignore ?resume=
+	highWaterMark        // filters repeated output from agents of earlier releases, which ignore ?resume=
 	next          string // the resume cursor of the last chunk
 }
 

@@ -16,7 +16,7 @@ import (
 // hostBlockTimeout is how long AwaitHostBlocks waits by default for the next host to apply its settings.
 const hostBlockTimeout = 2 * time.Minute
 
-// DeleteHostBlock removes a host block. The hosts stay in the mesh.
+// DeleteHostBlock removes a host block, which declares settings for hosts. The hosts stay in the mesh.
 func (c *Client) DeleteHostBlock(ctx context.Context, name string) error {
 	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/host-blocks/"+url.PathEscape(name))))
 }
@@ -40,7 +40,7 @@ func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) e
 
 	whole, err := post[topology.Preview](ctx, c, "/v1/plan", nil, req)
 	if refused := len(whole.Refused) > 0 || len(whole.Parted) > 0 && !dep.decl.PartVolumes; err != nil || refused || !ChangesHosts(whole.Changes) {
-		return err // Apply explains a refusal
+		return err // err is nil for a refused plan; the later Apply call reports the refusal
 	}
 
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Hosts: req.Intents.Hosts}, Set: req.Set, Take: req.Take})

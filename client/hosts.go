@@ -31,12 +31,12 @@ func hostPath(host, verb string) string { return "/v1/hosts/" + url.PathEscape(h
 // Drain moves everything off a host, and places nothing on it until Undrain. Without req.Stop,
 // Wait ends with OutcomeNoPlace if a copy has to stay.
 func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (*Change[struct{}], error) {
-	var body any // agents of earlier releases know no body
+	var body any // send no body by default, because agents of earlier releases expect none
 	if req != (api.DrainRequest{}) {
 		body = req
 	}
 	_, err := postOnce[ignoredBody](ctx, c, hostPath(host, "drain"), body)
-	// The moves of all apps empty the host, so the wait follows them all.
+	// Any app may have to move off the host, so the wait watches all apps.
 	judge := c.judgeWithHosts(func(list []AppStatus, hosts []api.Host) verdict {
 		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })
 		if i < 0 {

@@ -20,9 +20,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image/source"
 )
 
-// buildJob is one run of the builder, for all apps with an equal build.
+// buildJob is one image build, shared by all apps that declare the same build settings.
 type buildJob struct {
-	context          string   // an absolute path, or a URL
+	context          string   // the build context: an absolute path or a URL
 	options          []string // the builder's options, other than the tags and the platform
 	inlineDockerfile string
 	apps             []*intent.App
@@ -51,9 +51,9 @@ func newBuildJob(b intent.Build, path string) *buildJob {
 	plain := func(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
 	job := &buildJob{context: b.Context, inlineDockerfile: plain(b.Inline)}
 	if !job.hasRemoteContext() {
-		job.context, _ = filepath.Abs(resolveFrom(path, b.Context)) // without a working directory, checkContext fails
+		job.context, _ = filepath.Abs(resolveRelativePath(path, b.Context)) // if this fails, the path stays empty and checkContext reports it
 		if b.Dockerfile != "" && !filepath.IsAbs(b.Dockerfile) {
-			b.Dockerfile = filepath.Join(job.context, b.Dockerfile) // docker would look in the working directory
+			b.Dockerfile = filepath.Join(job.context, b.Dockerfile) // docker would resolve a relative path against the working directory
 		}
 	}
 
@@ -109,7 +109,7 @@ func (s *imageSet) runBuilds(ctx context.Context, in *intent.Intents) error {
 	for _, job := range jobs {
 		var err error
 		if errors.Is(builderErr, errNoBuilder) {
-			err = s.checkPushed(job, builderErr)
+			err = s.requirePushedImages(job, builderErr)
 		} else {
 			err = cmp.Or(builderErr, job.checkContext())
 		}
@@ -136,8 +136,9 @@ func (s *imageSet) runBuilds(ctx context.Context, in *intent.Intents) error {
 	return nil
 }
 
-// checkPushed refuses a build without a builder, unless its images were pushed.
-func (s *imageSet) checkPushed(job *buildJob, cause error) error {
+// requirePushedImages is for machines without an image builder. It returns an error unless the images that job would build were
+// already pushed to the mesh.
+func (s *imageSet) requirePushedImages(job *buildJob, cause error) error {
 	for _, app := range job.apps {
 		name := imageNameOf(app)
 		if s.pushedDigest(name, app.Name) == "" {
@@ -148,7 +149,8 @@ func (s *imageSet) checkPushed(job *buildJob, cause error) error {
 	return nil
 }
 
-// runBuild builds for one architecture of the hosts: that of this machine, if a host has it.
+// runBuild builds the job's image for a single architecture. Unless the job names a platform, it uses this machine's
+// architecture if a host has it, and otherwise one of the hosts'.
 func (s *imageSet) runBuild(ctx context.Context, b imageBuilder, job *buildJob) (*resolvedImage, error) {
 	name := imageNameOf(job.apps[0])
 	archs, args := s.archsFor(name), append([]string{"build"}, job.options...)
@@ -158,7 +160,7 @@ func (s *imageSet) runBuild(ctx context.Context, b imageBuilder, job *buildJob) 
 	}
 	args = append(args, "--tag="+job.tag())
 	for _, app := range job.apps {
-		if tag := "--tag=" + app.Run.Image; app.Run.Image != "" && !slices.Contains(args, tag) { // a later build may begin FROM it
+		if tag := "--tag=" + app.Run.Image; app.Run.Image != "" && !slices.Contains(args, tag) { // also tag the image with its name, which a later build may use in FROM
 			args = append(args, tag)
 		}
 	}
@@ -215,9 +217,9 @@ type builtImage struct {
 	image     *resolvedImage
 }
 
-// builtFor returns the image that was built for an app, or else the first built image with the name that the app uses. An
+// builtImageFor returns the image that was built for an app, or else the first built image with the name that the app uses. An
 // image imported from Docker or podman counts as built. It returns nil if there is none.
-func (s *imageSet) builtFor(app intent.App) *resolvedImage {
+func (s *imageSet) builtImageFor(app intent.App) *resolvedImage {
 	if im, ok := s.imported[app.Name]; ok {
 		return im.resolvedImage
 	}

@@ -56,7 +56,7 @@ func applyPullPolicy(apps []intent.App, pull []string) error {
 // agent, because a snapshot holds no images that an app could keep.
 func (s *imageSet) mayPull(app intent.App) bool {
 	run := app.Run
-	return s.online && intent.IsImageName(run.Image) && run.Digest == "" && s.builtFor(app) == nil && s.pushedDigest(run.Image, app.Name) == ""
+	return s.online && intent.IsImageName(run.Image) && run.Digest == "" && s.builtImageFor(app) == nil && s.pushedDigest(run.Image, app.Name) == ""
 }
 
 // pinnedDigest returns the digest that the image of an app must have, or "" if any will do.
@@ -71,8 +71,9 @@ func (s *imageSet) pinnedDigest(app intent.App) (string, error) {
 	return digest, nil
 }
 
-// confirmMovedTags asks once for each moved tag that would upgrade apps with data. A refusal applies to all apps with that
-// tag and no Run.Pull, so that they stay at the same release.
+// confirmMovedTags asks the user, once per image tag that points to new content, whether to upgrade the apps that write
+// data. If the user declines, all apps with that tag and no pull policy keep their image, so that they stay at the same
+// release.
 func (s *imageSet) confirmMovedTags(ctx context.Context, apps []intent.App) error {
 	moved, err := s.movedTags(ctx, apps)
 	for _, m := range moved {
@@ -109,7 +110,7 @@ func (s *imageSet) dropImage(name, digest string) {
 func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) error {
 	for i, app := range apps {
 		before := s.currentImage(app)
-		if app.Run.Pull != "" || !s.mayPull(app) || !s.isOfProject(before, app) {
+		if app.Run.Pull != "" || !s.mayPull(app) || !s.belongsToSameProject(before, app) {
 			continue
 		}
 		im, err := s.findImage(ctx, app)
@@ -133,10 +134,10 @@ func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) 
 // projectRolledBack reports whether an image was rolled back in app, or in an app of its project that has the same tag.
 func (s *imageSet) projectRolledBack(ctx context.Context, app intent.App, digest string) bool {
 	return slices.ContainsFunc(s.mesh.Images, func(im api.Image) bool {
-		if im.Name != app.Run.Image || !s.isOfProject(im, app) {
+		if im.Name != app.Run.Image || !s.belongsToSameProject(im, app) {
 			return false
 		}
-		history, _ := s.client.History(ctx, im.App) // without a history, the tag decides
+		history, _ := s.client.History(ctx, im.App) // if the history cannot be read, assume that there was no rollback
 		return wasRolledBack(history, digest)
 	})
 }

@@ -24,7 +24,7 @@ type imagePush struct {
 	inMesh map[string]bool // the packages that some host has; nil until it is first needed
 }
 
-// push pushes and checks all images.
+// push uploads all resolved images to the mesh, and has the agent check each one.
 func (s *imageSet) push(ctx context.Context) error {
 	p := &imagePush{client: s.client}
 	for _, im := range s.images {
@@ -61,7 +61,7 @@ func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
 	return p.client.retryOnFailover(ctx, func() error {
 		err := p.pushOnce(ctx, im)
 		if err != nil {
-			p.inMesh = nil // the lost host may be the only one with a layer
+			p.inMesh = nil // list the packages again: a lost host may have been the only one with a layer
 		}
 		return err
 	})
@@ -77,7 +77,7 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	parts := imageParts(im)
 	arrived, spread := make(chan imagePart, len(parts)), make(chan error, 1)
 	go func() {
-		err := p.awaitSpread(ctx, arrived)
+		err := p.awaitPartsReplicated(ctx, arrived)
 		if err != nil {
 			cancel(err)
 		}
@@ -88,7 +88,7 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	close(arrived)
 	if err != nil {
 		cancel(err)
-		if spreadErr := <-spread; errors.Is(context.Cause(ctx), spreadErr) { // it failed first
+		if spreadErr := <-spread; errors.Is(context.Cause(ctx), spreadErr) { // replication failed first, and so cancelled the upload
 			return spreadErr
 		}
 		return err
@@ -132,10 +132,10 @@ func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []im
 	return size, sent, nil
 }
 
-// awaitSpread waits until enough hosts have each part. It runs on its own goroutine, so it reports no progress.
-func (p *imagePush) awaitSpread(ctx context.Context, parts <-chan imagePart) error {
+// awaitPartsReplicated waits until enough hosts have each part. It runs on its own goroutine, so it reports no progress.
+func (p *imagePush) awaitPartsReplicated(ctx context.Context, parts <-chan imagePart) error {
 	for part := range parts {
-		if _, err := p.client.awaitSpreadQuietly(ctx, part.Digest); err != nil {
+		if _, err := p.client.awaitReplicationQuietly(ctx, part.Digest); err != nil {
 			return fmt.Errorf("push %s: %w", part.label, err)
 		}
 	}

@@ -23,14 +23,14 @@ var imageArchs = []string{"amd64", "arm64"}
 
 // resolvedImage is an image with its digest in the mesh.
 type resolvedImage struct {
-	name            string // as written
-	pinnedDigest    string // run.digest, as written
+	name            string // the image name as written in the declaration
+	pinnedDigest    string // the digest that the app requires, such as its run.digest; empty: any
 	pushedDigest    string // the digest that was pushed to the mesh under this name for these apps
 	digest          string
 	image           image.Image
 	content         []byte
 	source          *source.Source // where to read the layers; nil if the mesh has the whole image
-	registryErr     error          // why the registry gave no image; if set, this is the image that an app already has
+	registryErr     error          // why the pull failed; if set, this image is the fallback that an app already runs
 	previousDigests []string       // the other digests that the apps had under this name
 	apps            []intent.App
 }
@@ -38,12 +38,13 @@ type resolvedImage struct {
 func newResolvedImage(name string, im image.Image, src *source.Source) (*resolvedImage, error) {
 	content, err := im.Encode()
 	if err == nil {
-		im, err = image.Decode(content) // as the mesh will return it, with its order of platforms
+		im, err = image.Decode(content) // round-trip the image, so that its platforms are ordered as the mesh returns them
 	}
 	return &resolvedImage{name: name, digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), image: im, content: content, source: src}, err
 }
 
-// escapedError is an error that may quote an image. Its text has no control characters.
+// escapedError wraps an error that may quote untrusted text, such as from an image, and escapes the control characters in
+// its message.
 type escapedError struct{ error }
 
 func (e escapedError) Error() string { return textfile.Escaped(e.error.Error()) }
@@ -57,7 +58,7 @@ type imageSet struct {
 	online   bool // an agent can be asked for the images that the mesh has
 	images   []*resolvedImage
 	built    []builtImage
-	imported map[string]engineImage // by app
+	imported map[string]engineImage // images imported from Docker or podman, by app name
 	project  []string               // the apps of a Compose project, also those that its files no longer have
 
 	requireRegistry bool
@@ -171,7 +172,7 @@ func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedI
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
 		return im.name == run.Image && im.pinnedDigest == run.Digest && im.pushedDigest == pushed && (im.registryErr == nil || im.digest == before.Digest)
 	})
-	if built := s.builtFor(app); built != nil {
+	if built := s.builtImageFor(app); built != nil {
 		im = built
 	} else if i >= 0 {
 		im = s.images[i]
@@ -193,7 +194,7 @@ func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedI
 func (s *imageSet) currentImage(app intent.App) (found api.Image) {
 	for _, im := range s.mesh.Images {
 		moved := im.App == app.Name && intent.IsImagePath(im.Name) && intent.IsImagePath(app.Run.Image)
-		closer := found.App == "" || im.App == app.Name || s.isOfProject(im, app) && !s.isOfProject(found, app)
+		closer := found.App == "" || im.App == app.Name || s.belongsToSameProject(im, app) && !s.belongsToSameProject(found, app)
 		if moved || im.App != "" && im.Name == app.Run.Image && closer {
 			found = im
 		}
@@ -201,8 +202,8 @@ func (s *imageSet) currentImage(app intent.App) (found api.Image) {
 	return found
 }
 
-// isOfProject reports whether an image is that of app, or of another app of its Compose project.
-func (s *imageSet) isOfProject(im api.Image, app intent.App) bool {
+// belongsToSameProject reports whether an image is that of app, or of another app of its Compose project.
+func (s *imageSet) belongsToSameProject(im api.Image, app intent.App) bool {
 	return im.App == app.Name || slices.Contains(s.project, im.App)
 }
 
@@ -227,22 +228,22 @@ func (s *imageSet) archsFor(name string) []string {
 func (s *imageSet) loadImage(ctx context.Context, app intent.App) (*resolvedImage, error) {
 	run := app.Run
 	if strings.HasPrefix(run.Image, "sha256:") {
-		return s.fromMesh(ctx, run.Image, run.Image)
+		return s.loadFromMesh(ctx, run.Image, run.Image)
 	}
 	if run.Digest != "" && s.online {
-		im, err := s.fromMesh(ctx, run.Image, run.Digest)
+		im, err := s.loadFromMesh(ctx, run.Image, run.Digest)
 		if err == nil && !s.hasLostLayer(ctx, im) || err != nil && api.CodeOf(err) != api.CodeNotFound {
 			return im, err
 		}
 	}
 
-	im, err := s.fromSource(ctx, run.Image, s.pushedDigest(run.Image, app.Name), s.currentImage(app))
-	if before := s.currentImage(app); errors.As(err, new(source.RefusedError)) && s.isOfProject(before, app) && run.Pull == "" && run.Digest == "" && s.online && !s.requireRegistry {
-		return s.keepPresent(ctx, run.Image, before, err)
+	im, err := s.loadFromSource(ctx, run.Image, s.pushedDigest(run.Image, app.Name), s.currentImage(app))
+	if before := s.currentImage(app); errors.As(err, new(source.RefusedError)) && s.belongsToSameProject(before, app) && run.Pull == "" && run.Digest == "" && s.online && !s.requireRegistry {
+		return s.fallBackToCurrentImage(ctx, run.Image, before, err)
 	}
 
 	if err == nil && run.Digest == "" {
-		im = s.preferPresent(ctx, app, im)
+		im = s.keepCurrentIfSameContent(ctx, app, im)
 	}
 	if err == nil && run.Digest != "" && run.Digest != im.digest {
 		im.close()
@@ -256,29 +257,30 @@ func (s *imageSet) hasLostLayer(ctx context.Context, im *resolvedImage) bool {
 	if slices.ContainsFunc(s.mesh.Images, func(kept api.Image) bool { return kept.Digest == im.digest }) {
 		return false
 	}
-	list, _ := s.client.Packages(ctx) // without it, the push reports the layer
+	list, _ := s.client.Packages(ctx) // if listing fails, the later push reports a missing layer
 	layers := intent.ImageLayers(im.image.Layers())
 	return slices.ContainsFunc(list, func(a api.Artifact) bool { return len(a.Hosts) == 0 && slices.Contains(layers, a.Digest) })
 }
 
-// fromSource reads the image of a name. pushed is the digest that the name has in the mesh, or "".
-func (s *imageSet) fromSource(ctx context.Context, name, pushed string, before api.Image) (*resolvedImage, error) {
+// loadFromSource reads the named image from its archive file or its registry. If an image was pushed to the mesh under that
+// name, pushed holds its digest, and that image is used instead of the registry's.
+func (s *imageSet) loadFromSource(ctx context.Context, name, pushed string, before api.Image) (*resolvedImage, error) {
 	defer s.client.showProgress("")
 	s.client.showProgress("reading " + textfile.AsTyped(name))
 	archs := s.archsFor(cmp.Or(before.Name, name))
 	var src *source.Source
 	var err error
 	if intent.IsImagePath(name) {
-		src, err = source.File(ctx, resolveFrom(s.path, name), archs)
+		src, err = source.File(ctx, resolveRelativePath(s.path, name), archs)
 		err = api.Invalid(err)
 	} else if pushed != "" {
-		return s.fromMesh(ctx, name, pushed)
+		return s.loadFromMesh(ctx, name, pushed)
 	} else {
 		src, err = source.Registry(ctx, name, archs)
 	}
 
 	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online && !s.requireRegistry {
-		return s.keepPresent(ctx, name, before, err)
+		return s.fallBackToCurrentImage(ctx, name, before, err)
 	}
 	if err != nil {
 		return nil, err
@@ -293,11 +295,11 @@ func (s *imageSet) fromSource(ctx context.Context, name, pushed string, before a
 	return newResolvedImage(name, src.Image, src)
 }
 
-// keepPresent falls back to the image that the mesh already has for a name, because its registry is unreachable or
+// fallBackToCurrentImage falls back to the image that the mesh already has for a name, because its registry is unreachable or
 // refuses.
-func (s *imageSet) keepPresent(ctx context.Context, name string, before api.Image, cause error) (*resolvedImage, error) {
+func (s *imageSet) fallBackToCurrentImage(ctx context.Context, name string, before api.Image, cause error) (*resolvedImage, error) {
 	s.client.notifyf(NoticeWarning, "%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), cause)
-	im, err := s.fromMesh(ctx, name, before.Digest)
+	im, err := s.loadFromMesh(ctx, name, before.Digest)
 	if err == nil {
 		im.registryErr = cause
 	}
@@ -324,7 +326,7 @@ func (s *imageSet) pushedDigest(name, app string) string {
 	return ""
 }
 
-func (s *imageSet) fromMesh(ctx context.Context, name, digest string) (*resolvedImage, error) {
+func (s *imageSet) loadFromMesh(ctx context.Context, name, digest string) (*resolvedImage, error) {
 	if !s.online {
 		return nil, errors.New("only the mesh has it, and a snapshot holds no images; plan without --from")
 	}
@@ -349,8 +351,8 @@ func (s *imageSet) keptImages() (list []api.KeptImage) {
 	return list
 }
 
-// reportMoved emits one notice for each image name whose digest has changed. A second call repeats none.
-func (s *imageSet) reportMoved() {
+// reportChangedDigests emits one notice for each image name whose digest has changed. A second call repeats none.
+func (s *imageSet) reportChangedDigests() {
 	for _, im := range s.images {
 		for _, was := range im.previousDigests {
 			s.client.notifyf(NoticePushed, "%s is now %s, was %s", textfile.AsTyped(im.name), im.digest, was)

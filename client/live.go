@@ -21,7 +21,7 @@ import (
 // Live controls the live programs of a mesh: Go programs that the leader runs repeatedly to compute a set of intents.
 type Live struct{ client *Client }
 
-// Live returns the calls about live programs.
+// Live returns the API for managing the mesh's live programs.
 func (c *Client) Live() Live { return Live{c} }
 
 func livePath(set, rest string) string { return "/v1/live/" + url.PathEscape(set) + rest }
@@ -53,8 +53,8 @@ func (l Live) Replay(ctx context.Context, set, run string) (api.LiveRun, error) 
 	return post[api.LiveRun](ctx, l.client, livePath(set, "/runs/"+url.PathEscape(run)+"/replay"), nil, struct{}{})
 }
 
-// Approve applies the output of a live program that waits for approval. pending is the Pending value of a status that the
-// caller has read; nothing is approved if the program's holds have changed since.
+// Approve applies the output of a live program that waits for approval. Pass the Pending field of a status that the caller
+// has read. If the reasons for holding the output back have changed since then, nothing is approved.
 func (l Live) Approve(ctx context.Context, set, pending string) (api.LiveStatus, error) {
 	return post[api.LiveStatus](ctx, l.client, livePath(set, "/approve"), nil, api.LiveApproval{Pending: pending})
 }
@@ -103,7 +103,7 @@ type measurements struct {
 	why     map[intent.Read]string // why a read has no value; has a key for every read that was measured
 }
 
-// measureNew measures the reads that are not cached yet, and reports whether there were any.
+// measureNew has the mesh measure the requested values that are not cached yet, and reports whether there were any.
 func (m *measurements) measureNew(ctx context.Context, reads []intent.Read) (bool, error) {
 	reads = slices.DeleteFunc(slices.Clone(reads), func(r intent.Read) bool {
 		_, known := m.why[r]
@@ -127,7 +127,7 @@ func (m *measurements) measureNew(ctx context.Context, reads []intent.Read) (boo
 // LiveChange is the committed declaration of a live program. The leader runs the program whether or not anybody waits.
 type LiveChange struct {
 	Set     string
-	Applied uint64 // as api.LiveStatus.Applied
+	Applied uint64 // the mesh revision at which the live program was declared
 
 	live    Live
 	approve bool
@@ -145,7 +145,7 @@ const (
 // scale-downs. It returns the last status even with an error, which is a *ChangeError. A timeout of 0 is the default of
 // ganglion apply.
 func (ch *LiveChange) Wait(ctx context.Context, timeout time.Duration) (st api.LiveStatus, err error) {
-	var ready time.Time // since when only values are missing
+	var ready time.Time // since when the apps are ready, and the program waits only for measured values
 	for rounds := 0; ; sleep.For(ctx, retryPause) {
 		if st, err = ch.awaitDecision(ctx, cmp.Or(timeout, time.Minute)); err != nil {
 			return st, err
@@ -190,7 +190,7 @@ func (ch *LiveChange) awaitDecision(ctx context.Context, timeout time.Duration) 
 			return st, &ChangeError{Outcome: OutcomeUnknown, err: interruptedError{ctx.Err()}}
 		case isCode(err, api.CodeNotFound), err == nil && (st.Applied != ch.Applied || st.Paused):
 			return st, &ChangeError{Outcome: OutcomeSuperseded, err: fmt.Errorf("live program %s was changed, paused or deleted meanwhile", ch.Set)}
-		case err != nil: // a new leader, or an agent that restarts
+		case err != nil: // retry: the leader may have changed, or the agent may be restarting
 		case waits >= 0:
 			err = errors.New(st.Holds[waits].Why)
 		case ch.approve && slices.ContainsFunc(st.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldApproval }):
@@ -211,7 +211,7 @@ func (ch *LiveChange) awaitDecision(ctx context.Context, timeout time.Duration) 
 // awaitApps waits for the apps of the program's last output.
 func (ch *LiveChange) awaitApps(ctx context.Context, st api.LiveStatus, timeout time.Duration) error {
 	versions, deadline := maps.Clone(st.Versions), 2*time.Minute
-	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // else all apps of the set count
+	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // if the last run cannot be read, wait for all apps of the set
 		declared := topology.KeysOf(run.Output.Intents)
 		maps.DeleteFunc(versions, func(app, _ string) bool { return !slices.Contains(declared, app) })
 		deadline = longestDeadline(run.Output.Intents)

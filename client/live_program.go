@@ -27,9 +27,9 @@ type LiveDeclaration struct {
 	// with one for each architecture. Local packages and image archives are relative to it.
 	Path string
 	Set  string
-	// Approve agrees to a first output that would otherwise wait for an approval.
+	// Approve approves the program's first output in advance, in case the mesh would hold it for approval.
 	Approve         bool
-	RequireRegistry bool // as in Declaration
+	RequireRegistry bool // fail if a registry cannot be reached, instead of keeping an app's current image
 }
 
 // LiveProgram is a user's program that computes declarations from the state of the mesh. It is built for this machine, so
@@ -100,7 +100,7 @@ func (p *LiveProgram) invalidError(err error) error {
 // localRunTimeout limits one run of a live program on this machine, which may be busy with a compiler.
 const localRunTimeout = 5 * time.Second
 
-// Run runs the program once on a view.
+// Run runs the live program once on this machine, with the given view of the mesh as its input.
 func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent.Output, err error) {
 	text, err := json.Marshal(view)
 	if err == nil {
@@ -120,8 +120,8 @@ func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent
 // maxProgramRuns limits the runs that discover which values to measure, and also the steps of a dry run.
 const maxProgramRuns = 20
 
-// runMeasured runs the program on a view, after it has added the measured values that the program reads.
-func (p *LiveProgram) runMeasured(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
+// runWithMeasurements runs the program on a view, after it has added the measured values that the program reads.
+func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
 	for round, more := 0, true; more && err == nil && round < maxProgramRuns; round++ {
 		p.values.samples.AddTo(view)
 		live.SpreadCPU(*view)
@@ -136,7 +136,7 @@ func (p *LiveProgram) runMeasured(ctx context.Context, view *intent.ViewData) (o
 func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
 	step, err := p.client.Live().planStep(ctx, api.LivePlanRequest{})
 	if err == nil {
-		_, err = p.runMeasured(ctx, &step.View)
+		_, err = p.runWithMeasurements(ctx, &step.View)
 	}
 	return step.View, err
 }
@@ -147,7 +147,7 @@ type LivePreview struct {
 	Runs    int               `json:"runs"`
 	Rests   bool              `json:"rests"`             // the output has converged: another run gives the same one
 	Holds   []topology.Hold   `json:"holds,omitempty"`   // the parts of the last output that wait or are not applied
-	Because map[string]string `json:"because,omitempty"` // the reasons that the last output gives
+	Because map[string]string `json:"because,omitempty"` // the program's own explanations for its last output
 	Flips   []intent.Change   `json:"flips,omitempty"`   // without convergence: how the last two outputs differ
 
 	output        intent.Output // the last output, with digests in place of names
@@ -182,10 +182,10 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 		}
 
 		before := plan.output.Intents
-		if plan.output, err = p.runPinned(ctx, &step.View); err != nil {
+		if plan.output, err = p.runAndPinDigests(ctx, &step.View); err != nil {
 			break
 		}
-		if len(plan.output.Missing) > 0 { // each step begins at the present mesh, which lacks the earlier outputs
+		if len(plan.output.Missing) > 0 { // the output is partial, and each step plans from the real mesh, so add earlier outputs
 			plan.output.Intents = overlayIntents(before, plan.output.Intents)
 		}
 
@@ -200,7 +200,7 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 		step, err = p.client.Live().planStep(ctx, req)
 	}
 
-	plan.Preview, plan.Holds, plan.architectures = withAllLists(step.Preview), step.Holds, step.Architectures
+	plan.Preview, plan.Holds, plan.architectures = withNonNilLists(step.Preview), step.Holds, step.Architectures
 	plan.Runs, plan.Because = plan.Runs+1, plan.output.Because
 	for _, r := range plan.output.Missing {
 		kind, why := topology.HoldStarting, p.values.why[r]
@@ -223,9 +223,10 @@ func overlayIntents(earlier, partial intent.Intents) intent.Intents {
 	return intent.Intents{Apps: append(apps, partial.Apps...), Reflexes: append(reflexes, partial.Reflexes...), Senses: append(senses, partial.Senses...)}
 }
 
-// runPinned is runMeasured, with digests in place of the names of packages and images.
-func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (intent.Output, error) {
-	out, err := p.runMeasured(ctx, view)
+// runAndPinDigests runs the live program with its measured values, and replaces the names of packages and images in its output by
+// digests.
+func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewData) (intent.Output, error) {
+	out, err := p.runWithMeasurements(ctx, view)
 	if err != nil {
 		return out, err
 	}
@@ -235,7 +236,7 @@ func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (int
 		apps = append(apps, intent.App{Name: "pinned", Run: run})
 	}
 	for _, app := range apps {
-		if err := p.pinApp(ctx, app); err != nil {
+		if err := p.pinPackageOrImageDigest(ctx, app); err != nil {
 			return out, err
 		}
 	}
@@ -245,7 +246,7 @@ func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (int
 		sources = append(sources, app.Sources()...)
 	}
 	for _, source := range sources {
-		if err := p.pinSource(ctx, source); err != nil {
+		if err := p.packAndPinLocalSource(ctx, source); err != nil {
 			return out, err
 		}
 	}
@@ -258,18 +259,18 @@ func (p *LiveProgram) imageByDigest(digest string) *resolvedImage {
 	return p.images.images[slices.IndexFunc(p.images.images, func(im *resolvedImage) bool { return im.digest == digest })]
 }
 
-// pinApp packs the package of an app or resolves its image, and records the digest in p.pins, unless it is there already.
-func (p *LiveProgram) pinApp(ctx context.Context, app intent.App) error {
+// pinPackageOrImageDigest packs the package of an app or resolves its image, and records the digest in p.pins, unless it is there already.
+func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.App) error {
 	pin := topology.Pin{Source: app.Run.Source()}
 	switch {
-	case app.Run.Build != nil: // live.Pinned refuses it
+	case app.Run.Build != nil: // nothing to pin: live.Pinned rejects an app with a build block
 		return nil
 	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
 		return nil
 	case len(p.pins) == intent.MaxPins:
 		return p.invalidError(fmt.Errorf("it names more than %d images and packages; split it into several sets", intent.MaxPins))
 	case app.Run.Image == "":
-		app.Files, app.Volumes = nil, nil // pinSource packs their sources
+		app.Files, app.Volumes = nil, nil // the sources of files and volumes are packed separately, by packAndPinLocalSource
 		in := intent.Intents{Apps: []intent.App{app}}
 		set, err := p.client.packLocalPackages(ctx, &in, p.decl.Path)
 		if err != nil {
@@ -294,8 +295,8 @@ func (p *LiveProgram) pinApp(ctx context.Context, app intent.App) error {
 	return nil
 }
 
-// pinSource packs the local source of a file or a volume, and records the digest in p.pins, unless it is there already.
-func (p *LiveProgram) pinSource(ctx context.Context, source string) error {
+// packAndPinLocalSource packs the local source of a file or a volume, and records the digest in p.pins, unless it is there already.
+func (p *LiveProgram) packAndPinLocalSource(ctx context.Context, source string) error {
 	name := intent.SourcePin(source)
 	switch {
 	case !intent.LocalSource(source) || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == name }):
@@ -367,7 +368,7 @@ func (p *LiveProgram) push(ctx context.Context) error {
 			return err
 		}
 	}
-	p.images.reportMoved()
+	p.images.reportChangedDigests()
 	return p.images.push(ctx)
 }
 

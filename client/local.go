@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// Local groups the calls that concern only the agent's own host. They need no leader. A client with several hosts asks
-// only the first, or the one that was typed at the login. Hosts, Freeze and Sets describe the whole mesh, so any host may
-// answer them.
+// Local groups the calls that concern only the agent's own host. They need no leader. A client that knows several hosts
+// sends them only to the first one, or to the host given to ganglion login. The methods Hosts, Freeze and Sets are
+// exceptions: they describe the whole mesh, so any host may answer them.
 type Local struct{ client *Client }
 
 // Local returns the calls for the agent's own host.

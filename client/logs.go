@@ -15,14 +15,14 @@ import (
 // LogOptions selects the log output of copies. The zero value selects all past output.
 type LogOptions struct {
 	Follow  bool          // keep streaming new output
-	Tail    int           // only the last lines
+	Tail    int           // if positive, return only this many of the last lines
 	Since   time.Duration // only output that is at most this old
 	Version string        // only the output of this version
 	Run     *api.Run      // only the output of this run, as listed by Runs
 }
 
 func (o LogOptions) toQuery() url.Values {
-	query := queryOf("follow", flagText(o.Follow), "tail", positiveText(o.Tail), "since", positiveText(o.Since), "version", o.Version)
+	query := queryOf("follow", flagText(o.Follow), "tail", formatIfPositive(o.Tail), "since", formatIfPositive(o.Since), "version", o.Version)
 	if o.Run != nil {
 		query.Set("from", o.Run.From)
 		query.Set("until", o.Run.Until)
@@ -68,7 +68,7 @@ func (c *Client) Runs(ctx context.Context, target string, last int) (list []api.
 
 func (c *Client) listRuns(ctx context.Context, route, target string, last int) ([]api.Run, []string, error) {
 	app, query := splitTarget(target)
-	maps.Copy(query, queryOf("last", positiveText(last)))
+	maps.Copy(query, queryOf("last", formatIfPositive(last)))
 	list, head, err := getWithHeader[[]api.Run](ctx, c, route+url.PathEscape(app), query)
 	if isCode(err, api.CodeNotFound) {
 		err = fmt.Errorf("list the runs of %s: the agent is of an earlier release; upgrade it, or leave out --runs and --run", target)

@@ -44,8 +44,8 @@ func (c *Client) MembersOn(ctx context.Context, host string) (members []string, 
 	return members, err
 }
 
-// ReplaceMember starts a copy whose host is lost on another host, without its data, and waits until it is
-// ready. It refuses unless update.min_ready of its peers are ready. timeout is as in Wait.
+// ReplaceMember starts a cluster member whose host is lost on another host, without its data, and waits until it is ready.
+// It refuses unless at least update.min_ready of its peers are ready. timeout is as in Change.Wait.
 func (c *Client) ReplaceMember(ctx context.Context, member string, timeout time.Duration) (host string, err error) {
 	app, _ := splitTarget(member)
 	st, err := c.Status(ctx, app)

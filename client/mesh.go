@@ -53,7 +53,7 @@ func (c *Client) Peers(ctx context.Context) ([]api.Peer, error) {
 	return get[[]api.Peer](ctx, c, "/v1/peers", nil)
 }
 
-// NATS returns the URLs and the subjects of the events.
+// NATS returns the NATS server URLs and the subjects on which the mesh publishes its events.
 func (c *Client) NATS(ctx context.Context) (api.NATS, error) {
 	return get[api.NATS](ctx, c, "/v1/nats", nil)
 }

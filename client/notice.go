@@ -14,12 +14,12 @@ type NoticeKind string
 
 // The kinds of notices.
 const (
-	NoticeProgress NoticeKind = "progress" // replaces the last progress; an empty text ends it. Indented lines are details
+	NoticeProgress NoticeKind = "progress" // replaces the previous progress text, or clears it if empty; indented lines are details
 	NoticeLayer    NoticeKind = "layer"    // a layer of an image was sent, or the mesh has it already
 	NoticeBuild    NoticeKind = "build"    // a line of the output of docker, podman or buildah
-	NoticePushed   NoticeKind = "pushed"   // a package or an image, with its digest
+	NoticePushed   NoticeKind = "pushed"   // reports the digest of a pushed package or image
 	NoticeWarning  NoticeKind = "warning"  // the call continues, but its result may be unexpected
-	NoticeNote     NoticeKind = "note"     // input that is left out, or a rollback that has begun
+	NoticeNote     NoticeKind = "note"     // a remark, such as that input is ignored or a rollback has begun
 )
 
 func (c *Client) showProgress(text string) { c.cfg.Notify(Notice{NoticeProgress, text}) }

@@ -17,7 +17,7 @@ func (ps *packageSet) keepLegacyFormat(ctx context.Context, in *intent.Intents) 
 	}
 	known, err := ps.client.Packages(ctx)
 	if err != nil {
-		return nil // an agent that cannot be asked fails the request that follows
+		return nil // ignore the error: if the agent is unreachable, the next request fails too
 	}
 
 	needed := func(l *artifact.Local) bool {

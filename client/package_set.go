@@ -53,7 +53,7 @@ func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path
 	for i := range in.Apps {
 		b.remote = append(b.remote, slices.DeleteFunc(in.Apps[i].Sources(), intent.LocalSource)...)
 		in.Apps[i], err = in.Apps[i].WithSources(func(source string, directory bool) (string, error) {
-			return b.packSource(ctx, program.OnDisk(resolveFrom(path, source)), directory)
+			return b.packSource(ctx, program.OnDisk(resolveRelativePath(path, source)), directory)
 		})
 		if err != nil {
 			return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
@@ -66,8 +66,8 @@ func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path
 		case strings.HasPrefix(run.Artifact, "https://"):
 			b.urls[run.Digest] = run.Artifact
 		case run.LocalArtifact():
-			file := program.OnDisk(resolveFrom(path, run.Artifact))
-			src := source{file, namesPackageFile(in.Apps[i], filepath.Base(file))}
+			file := program.OnDisk(resolveRelativePath(path, run.Artifact))
+			src := source{file, mentionsPackageFileName(in.Apps[i], filepath.Base(file))}
 			if made[src] == nil {
 				c.showProgress("packing " + file)
 				l, err := artifact.PrepareFor(ctx, file, src.whole)
@@ -77,7 +77,7 @@ func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path
 				b.local = append(b.local, l)
 				made[src], b.pathByDigest[string(l.Digest)] = l, file
 			}
-			if err := checkContents(in.Apps[i], made[src]); err != nil {
+			if err := checkPackageContents(in.Apps[i], made[src]); err != nil {
 				return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
 			}
 			run.Artifact = string(made[src].Digest)
@@ -86,9 +86,9 @@ func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path
 	return b, nil
 }
 
-// resolveFrom resolves an artifact path against the applied file or directory. For
+// resolveRelativePath resolves an artifact path against the applied file or directory. For
 // standard input the base is the working directory.
-func resolveFrom(path, name string) string {
+func resolveRelativePath(path, name string) string {
 	if filepath.IsAbs(name) {
 		return filepath.Clean(name)
 	}
@@ -127,7 +127,7 @@ func (ps *packageSet) push(ctx context.Context) error {
 		}
 	}
 	for _, digest := range ps.remote {
-		if _, err := ps.client.awaitSpread(ctx, digest); err != nil {
+		if _, err := ps.client.awaitReplication(ctx, digest); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (ps *packageSet) pushPackageOnce(ctx context.Context, l *artifact.Local) (a
 			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w; nothing was changed, try again", l.Name, err)
 		}
 	}
-	return ps.client.awaitSpread(ctx, string(l.Digest))
+	return ps.client.awaitReplication(ctx, string(l.Digest))
 }
 
 // readMeter is a reader that reports its progress every 4 MiB, and each second on a slow link.
@@ -176,7 +176,7 @@ type readMeter struct {
 	r     io.Reader
 	n     int64
 	shown int64
-	at    time.Time // of the last report
+	at    time.Time // time of the last progress report
 	show  func(int64)
 
 	failed atomic.Pointer[error] // the read error of r; atomic because the transport reads on its own goroutine
@@ -197,13 +197,13 @@ func (m *readMeter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// awaitSpread waits until enough hosts have a package.
-func (c *Client) awaitSpread(ctx context.Context, digest string) (api.ArtifactSpread, error) {
+// awaitReplication waits until enough hosts have a package.
+func (c *Client) awaitReplication(ctx context.Context, digest string) (api.ArtifactSpread, error) {
 	defer c.showProgress("")
 	c.showProgress("waiting until enough hosts have " + digest)
-	return c.awaitSpreadQuietly(ctx, digest)
+	return c.awaitReplicationQuietly(ctx, digest)
 }
 
-func (c *Client) awaitSpreadQuietly(ctx context.Context, digest string) (api.ArtifactSpread, error) {
+func (c *Client) awaitReplicationQuietly(ctx context.Context, digest string) (api.ArtifactSpread, error) {
 	return post[api.ArtifactSpread](ctx, c, "/v1/artifacts/"+digest+"/spread", nil, struct{}{})
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// namesPackageFile reports whether the command or the environment of an app mentions the file name of its package, as in
+// mentionsPackageFileName reports whether the command or the environment of an app mentions the file name of its package, as in
 // java -jar shop.jar. Such a zip is not unpacked. An app that uses the unpacked content, as with java -cp ., is unaffected
 // and keeps its digest.
-func namesPackageFile(app intent.App, name string) bool {
+func mentionsPackageFileName(app intent.App, name string) bool {
 	if filepath.Ext(name) == "" {
 		return false
 	}
@@ -25,9 +25,9 @@ func namesPackageFile(app intent.App, name string) bool {
 	})
 }
 
-// checkContents refuses an app whose programs or working directory are not usable in its
+// checkPackageContents refuses an app whose programs or working directory are not usable in its
 // package. The error begins with the path of the field.
-func checkContents(app intent.App, l *artifact.Local) error {
+func checkPackageContents(app intent.App, l *artifact.Local) error {
 	check := func(field string, command []string) error {
 		if len(command) == 0 || filepath.IsAbs(command[0]) || !strings.Contains(command[0], "/") || strings.Contains(command[0], "${") {
 			return nil

@@ -40,15 +40,15 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(what))
 	if err == nil && len(p.Refused) > 0 {
 		var keys []signature.Key
-		if keys, err = dep.client.keysOfMesh(ctx); err == nil {
-			p.Refused, err = dep.packages.stillRefused(ctx, p.Refused, keys, true)
+		if keys, err = dep.client.trustedSigningKeys(ctx); err == nil {
+			p.Refused, err = dep.packages.refusalsWithoutSignature(ctx, p.Refused, keys, true)
 		}
 	}
-	return withAllLists(p), err
+	return withNonNilLists(p), err
 }
 
-// PlanFrom is Plan for the mesh in a file of ganglion snapshot save, or in the Data of Snapshot.
-// It asks no agent.
+// PlanFrom is like Plan, but plans against a snapshot of a mesh and contacts no agent. The snapshot comes from ganglion
+// snapshot save, or from the Data field that Client.Snapshot returns.
 func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration, what WhatIf) (Preview, error) {
 	b, err := topology.ReadBackup(snapshot)
 	if err != nil {
@@ -106,9 +106,9 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 		for _, k := range b.State.Signing().Keys {
 			lines = append(lines, k.Key)
 		}
-		p.Refused, err = dep.packages.stillRefused(ctx, p.Refused, parseTrustedKeys(lines), false)
+		p.Refused, err = dep.packages.refusalsWithoutSignature(ctx, p.Refused, parseTrustedKeys(lines), false)
 	}
-	return withAllLists(p), err
+	return withNonNilLists(p), err
 }
 
 // beginPlan refuses a file that would prune its whole set by mistake, and reports the images
@@ -119,12 +119,12 @@ func (dep *Deployment) beginPlan() error {
 			return err
 		}
 	}
-	dep.images.reportMoved()
+	dep.images.reportChangedDigests()
 	return nil
 }
 
-// withAllLists replaces nil lists of a preview by empty ones, because an agent of another release may omit them.
-func withAllLists(p Preview) Preview {
+// withNonNilLists replaces nil lists of a preview by empty ones, because an agent of another release may omit them.
+func withNonNilLists(p Preview) Preview {
 	emptyIfNil(&p.Changes)
 	emptyIfNil(&p.Moves)
 	emptyIfNil(&p.Unplaced)

@@ -17,9 +17,9 @@ type ProjectOptions = load.ProjectOptions
 // The values of ProjectOptions.Form. They matter if the services of a project have the names of apps that an earlier
 // release deployed. By default LoadWith compares services and apps, and fails if it is unsure whether they match.
 const (
-	FormEarlier = load.FormEarlier // the apps belong to the project, and keep the earlier release's form
-	FormNew     = load.FormNew     // the apps do not belong to the project
-	FormConvert = load.FormConvert // the apps belong to the project, and are converted to the current form
+	FormEarlier = load.FormEarlier // the existing apps belong to the project, and stay as the earlier release converted them
+	FormNew     = load.FormNew     // the existing apps with the same names do not belong to the project
+	FormConvert = load.FormConvert // the existing apps belong to the project, and are converted to the current form
 )
 
 // Sets lists the apps with their sets and service names. A leader of an earlier release answers with
@@ -45,7 +45,7 @@ func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
 	if isUnknownRoute(err) {
-		return c.readEarlierMesh(ctx)
+		return c.readMeshFromOldLeader(ctx)
 	} else if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 	}
 	for _, spec := range in.Apps {
 		set, known := setOf[spec.Name]
-		if !known { // it was declared between the two reads
+		if !known { // the app was declared between the two reads, so start over
 			return c.readMeshForProject(ctx)
 		}
 		mesh.Add(set, spec)
@@ -75,9 +75,9 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 	return mesh, err
 }
 
-// readEarlierMesh is readMeshForProject for a leader of an earlier release, which exposes the sets only in its snapshot. A
+// readMeshFromOldLeader is readMeshForProject for a leader of an earlier release, which exposes the sets only in its snapshot. A
 // caller who may not read the snapshot gets the apps without their sets.
-func (c *Client) readEarlierMesh(ctx context.Context) (*load.Mesh, error) {
+func (c *Client) readMeshFromOldLeader(ctx context.Context) (*load.Mesh, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if isCode(err, api.CodeDenied) {
 		mesh := &load.Mesh{Earlier: true}
@@ -111,8 +111,9 @@ func meshFromState(state *topology.State) *load.Mesh {
 	return mesh
 }
 
-// DeleteSet removes all intents of a set, such as a Compose project, in one step. Data is kept and Wait ends as for
-// Delete. An operator who is limited to this set may call it; one who is limited to named apps may not.
+// DeleteSet removes all declarations of a set, such as a Compose project, in one step. As with Client.Delete, hosts keep the
+// data for a while, and Change.Wait returns when the copies have ended. An operator who is limited to this set may call it;
+// one who is limited to named apps may not.
 func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{}}, Set: set, Prune: true})
 	c.warnOfLostProtection(resp)

@@ -18,10 +18,10 @@ import (
 
 // RebuildRequest names the backup from which to rebuild a mesh that has lost all its hosts.
 type RebuildRequest struct {
-	Repository string // as restic takes it
+	Repository string // location of the restic repository, in restic's syntax
 	Password   string
-	Environ    []string  // as os.Environ; restic gets the variables of its storage services
-	Mesh       string    // NAME or NAME@ID; empty: the only one in the repository, or that of the agent
+	Environ    []string  // environment in the form of os.Environ, from which restic gets its storage settings
+	Mesh       string    // NAME or NAME@ID; empty: the only mesh in the repository, or else the agent's mesh
 	At         time.Time // use no backup newer than this time; zero: use the latest
 }
 
@@ -40,7 +40,7 @@ type Rebuild struct {
 
 	Mesh   string
 	Backup string    // restic's id of the backup of the mesh
-	Taken  time.Time // of that backup
+	Taken  time.Time // when the backup of the mesh was taken
 	// Creates is set if the host is in no mesh yet, so that Run creates one.
 	Creates bool
 	// Resumes is set if an earlier run has already restored the declarations. They then stay as they are.
@@ -50,7 +50,8 @@ type Rebuild struct {
 	Copies  []RebuildCopy // the copies that wait for their data
 	// Undeclared lists the copies that have backups in the repository, but whose apps are not in the backup of the mesh.
 	Undeclared []string
-	// Missing lists the Undeclared copies that were backed up after the mesh was. The other ones belong to deleted apps.
+	// Missing lists those copies in the Undeclared field whose last backup is newer than the mesh's backup. The remaining
+	// undeclared copies belong to deleted apps.
 	Missing []string
 
 	client     *Client
@@ -63,13 +64,13 @@ type Rebuild struct {
 // RebuildCopy is a copy whose data a Rebuild is to bring back.
 type RebuildCopy struct {
 	Copy   string
-	Target string    // empty: its app declares no backup
+	Target string    // the backup target to restore from; empty if no backup can start the copy
 	Taken  time.Time // the time of its last backup in the request's repository; zero: there is none
 }
 
 // repository is the part of a restic repository that a Rebuild reads.
 type repository interface {
-	backups(ctx context.Context) ([]savedBackup, error) // oldest first
+	backups(ctx context.Context) ([]savedBackup, error) // lists all backups in the repository, oldest first
 	Dump(ctx context.Context, id, path string, w io.Writer) error
 }
 
@@ -104,7 +105,7 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 	if r.Mesh, err = chooseMesh(list, name, host.Mesh); err != nil {
 		return nil, err
 	}
-	if list, err = chooseAmongNamesakes(list, r.Mesh, id, host.MeshID); err != nil {
+	if list, err = chooseAmongSameNameMeshes(list, r.Mesh, id, host.MeshID); err != nil {
 		return nil, err
 	}
 	if !r.Creates && host.Mesh != r.Mesh {
@@ -153,8 +154,9 @@ func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
 	return "", &MeshChoiceError{meshes}
 }
 
-// lastBackups returns the last backup of a mesh and of each of its copies, by subject. Unless at is zero, newer backups
-// are ignored. If it is zero, a backup that is dated in the future counts only if all of its subject are.
+// lastBackups returns the last backup of a mesh and of each of its copies, keyed by what was backed up. A non-zero at
+// excludes backups after that time. Otherwise backups dated in the future are skipped, unless there are no others for that
+// key.
 func lastBackups(list []savedBackup, mesh string, at time.Time) map[string]savedBackup {
 	last, horizon := map[string]savedBackup{}, time.Now().Add(api.BackupSkew)
 	for _, b := range list {
@@ -208,7 +210,7 @@ func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBack
 	if !r.Resumes {
 		r.restore = r.savedState.Restoration()
 		for i, a := range r.restore.Apps {
-			r.restore.Apps[i].Homes = assumedHomes(a, last)
+			r.restore.Apps[i].Homes = assumedDataLocations(a, last)
 		}
 		r.Changes, r.Secrets = topology.RestoreChanges(present, r.restore), len(topology.SecretsOf(r.savedState).OfUsers())
 		apps = r.restore.Into(present).Apps
@@ -216,7 +218,7 @@ func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBack
 
 	for _, a := range apps {
 		backup, _ := a.Spec.Backup()
-		if a.Spec.DumpPort() != "" { // its dump is loaded into a running cluster, so it starts no copy
+		if a.Spec.DumpPort() != "" { // a cluster's dump is loaded while the cluster runs, so no copy can start from it
 			backup.To, r.Clusters = "", append(r.Clusters, a.Spec.Name)
 		}
 		for _, h := range a.Homes {
@@ -240,10 +242,10 @@ func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBack
 // unknownHome stands for the host of a copy that was placed after the backup of the mesh.
 const unknownHome = "(unknown)"
 
-// assumedHomes returns a home (the record of where a copy's data lives) for each copy of an app that may have had data,
+// assumedDataLocations returns a home (the record of where a copy's data lives) for each copy of an app that may have had data,
 // and marks its volumes as filled. The backup of the mesh can be older than a copy's first file, and even than its
 // placement.
-func assumedHomes(a topology.App, last map[string]savedBackup) (homes []topology.Home) {
+func assumedDataLocations(a topology.App, last map[string]savedBackup) (homes []topology.Home) {
 	if !a.KeepsData() {
 		return nil
 	}
@@ -251,7 +253,7 @@ func assumedHomes(a topology.App, last map[string]savedBackup) (homes []topology
 	if a.Spec.Count != nil {
 		declared = *a.Spec.Count
 	} else if a.Spec.PerHost && len(a.Homes) > 0 {
-		declared = 0 // the numbers of removed hosts are gaps
+		declared = 0 // assume no further copies: unused copy numbers belong to removed hosts
 	}
 
 	for n := range intent.MaxCopies {

@@ -10,13 +10,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// chooseAmongNamesakes picks one of several meshes with the same name. It returns the backups of that mesh, and of the
+// chooseAmongSameNameMeshes picks one of several meshes with the same name. It returns the backups of that mesh, and of the
 // meshes that it was recovered from. wanted is a prefix of its id, or empty. own is the id of the agent's mesh.
-func chooseAmongNamesakes(list []savedBackup, name, wanted, own string) ([]savedBackup, error) {
+func chooseAmongSameNameMeshes(list []savedBackup, name, wanted, own string) ([]savedBackup, error) {
 	list = slices.DeleteFunc(slices.Clone(list), func(b savedBackup) bool { return b.mesh != name })
-	former, replaced := meshHistories(list)
+	former, replaced := meshPredecessors(list)
 	ids := slices.Sorted(maps.Keys(former))
-	if wanted == "" { // a replaced mesh can still be named, because its successor may have been a drill
+	if wanted == "" { // skip replaced meshes only by default, because the recovery may have been a drill
 		ids = slices.DeleteFunc(ids, func(id string) bool { return replaced[id] })
 	}
 	choices := make([]string, len(ids))
@@ -41,8 +41,8 @@ func chooseAmongNamesakes(list []savedBackup, name, wanted, own string) ([]saved
 	return nil, &MeshChoiceError{choices}
 }
 
-// backupsOfMesh returns the backups of the mesh id, those that its former meshes made before its first one, and those
-// without an id. list has the oldest backup first.
+// backupsOfMesh returns the backups that belong to the mesh with the given id. It includes backups without a mesh id, and
+// those that the mesh's predecessors made before it first backed itself up. list must be sorted oldest first.
 func backupsOfMesh(list []savedBackup, id string, former []string) (own []savedBackup) {
 	begun := false
 	for _, b := range list {
@@ -54,12 +54,13 @@ func backupsOfMesh(list []savedBackup, id string, former []string) (own []savedB
 	return own
 }
 
-// meshHistories maps the id of each mesh that has backed itself up to the ids of the meshes that it was recovered from. It
+// meshPredecessors maps the id of each mesh that has backed itself up to the ids of the meshes that it was recovered from. It
 // also returns the meshes that a recovered one has replaced. list has the oldest backup first.
-func meshHistories(list []savedBackup) (former map[string][]string, replaced map[string]bool) {
+func meshPredecessors(list []savedBackup) (former map[string][]string, replaced map[string]bool) {
 	former, replaced = map[string][]string{}, map[string]bool{}
 	for _, b := range list {
-		// A mesh that makes any backup after its successor's first one was only the source of a recovery drill.
+		// A mesh that still makes backups after it was recovered elsewhere has not been replaced: that recovery was only a
+		// drill.
 		delete(replaced, b.meshID)
 		if b.meshID == "" || b.subject != restic.MeshSubject {
 			continue

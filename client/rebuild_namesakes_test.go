@@ -30,7 +30,7 @@ func TestChooseAmongMeshesOfOneName(t *testing.T) {
 			b.id, b.mesh, b.subject = string(r), "main", cmp.Or(b.subject, "mesh")
 			list = append(list, b)
 		}
-		chosen, err := chooseAmongNamesakes(list, "main", c.wanted, c.own)
+		chosen, err := chooseAmongSameNameMeshes(list, "main", c.wanted, c.own)
 		got := ""
 		for _, b := range chosen {
 			got += b.id

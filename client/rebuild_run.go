@@ -19,7 +19,7 @@ import (
 
 // RebuildResult reports the work that Rebuild.Run has done, even if it failed.
 type RebuildResult struct {
-	Created  *api.InitResponse   // nil: the mesh was there
+	Created  *api.InitResponse   // the result of creating the mesh; nil if the mesh already existed
 	Restored []topology.CopyData // the copies that have their data
 	Waiting  []WaitingCopy
 }
@@ -177,7 +177,7 @@ func (r *Rebuild) restorePackages(ctx context.Context) error {
 	for {
 		file, err := files.Next()
 		if errors.Is(err, io.EOF) {
-			_, err = io.Copy(io.Discard, from) // restic also ends the archive after an error
+			_, err = io.Copy(io.Discard, from) // read on to get restic's error, because it ends the tar archive even after a failure
 			return err
 		}
 		if err != nil {
@@ -218,7 +218,7 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	c.showProgress("restoring " + cp.Copy)
 	app, _ := splitTarget(cp.Copy)
 	st, err := c.Status(ctx, app)
-	if d := dataOfCopy(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // else an earlier run has begun it
+	if d := dataOfCopy(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // otherwise an earlier run has already begun to restore this copy
 		var change *Change[api.RecoverResponse]
 		if change, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.at}}); err == nil {
 			*taken = append(*taken, *change.Response.Backup)
@@ -232,7 +232,7 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	}
 
 	judge := func(_ context.Context, list []AppStatus) verdict {
-		return judgeDataArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list) // any data of this mesh
+		return judgeDataArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list) // revision 1 accepts any data that the rebuilt mesh has restored
 	}
 	result, err := c.awaitGoal(ctx, waitGoal{app: app, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
 	if err != nil {

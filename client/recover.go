@@ -23,7 +23,7 @@ func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequ
 	if resp.Live {
 		judge = func(_ context.Context, list []AppStatus) verdict { return judgeDumpLoad(resp, list, time.Now()) }
 	}
-	if len(resp.Group) > 0 { // the mesh may have chosen another member
+	if len(resp.Group) > 0 { // for a group of apps, the mesh may have chosen another member's copy
 		app, _ = splitTarget(resp.Copy)
 	}
 	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
@@ -70,7 +70,7 @@ func judgeDataArrival(r api.RecoverResponse, list []AppStatus) verdict {
 	return verdict{done: true}
 }
 
-// judgeRecovery checks whether a copy has its new data, and is ready on it if it is to run.
+// judgeRecovery checks whether a copy has received its recovered data and, if the copy is meant to run, whether it is ready.
 func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
 	if v := judgeDataArrival(r, list); !v.done || len(list) == 0 {
 		return v
@@ -82,7 +82,7 @@ func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
 			if r.Backup == nil || !r.Backup.Dump {
 				return v
 			}
-			v.progressMark = cp.Why // it has the progress of the load
+			v.progressMark = cp.Why // cp.Why shows how far the dump has been loaded
 			switch d := dataOfCopy(st, r.Copy); {
 			case d.Number > r.Revision && d.Stayed != "" && v.done:
 				return failedVerdict(OutcomeFailed, st, "it runs on its former data again, after the failed move %s", d.Stayed)
@@ -104,7 +104,7 @@ func (c *Client) Kept(ctx context.Context) ([]topology.KeptData, error) {
 	return list, err
 }
 
-// DeleteKept deletes kept data for good.
+// DeleteKept permanently deletes data that a host has kept although no copy uses it.
 func (c *Client) DeleteKept(ctx context.Context, id string) error {
 	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/kept/"+url.PathEscape(id))))
 }
@@ -127,7 +127,7 @@ func judgeBackup(target string, list []AppStatus) verdict {
 	for _, d := range list[0].Data {
 		switch {
 		case d.Copy != target && list[0].App != target && (d.Backup == nil || d.Backup.Series == ""):
-		case d.Backup == nil && list[0].Data[0].Backup != nil: // copy 0 has the shared volumes, or the one dump
+		case d.Backup == nil && list[0].Data[0].Backup != nil: // only copy 0 is backed up, because it has the shared volumes or the app's single dump
 		case d.Backup == nil:
 			return failedVerdict(OutcomeSuperseded, list[0], "%s no longer declares a backup", list[0].App)
 		case d.Backup.Pending:
@@ -147,7 +147,7 @@ func judgeBackup(target string, list []AppStatus) verdict {
 }
 
 func pendingBackupText(d topology.CopyData) string {
-	atHome := d.Mirror == nil || d.Backup.Host == d.Host && d.Mirror.Host != "" // a mirror elsewhere would be the source
+	atHome := d.Mirror == nil || d.Backup.Host == d.Host && d.Mirror.Host != "" // whether the backup is taken on the copy's own host, not from a remote mirror
 	if b := d.Backup; b.Total > 0 || atHome {
 		return statustext.Backup(*b, time.Now())
 	}

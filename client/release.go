@@ -15,14 +15,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// SecretsOfData returns a warning for each secret of an app with data that the deployment changes or empties.
-// Such a change is risky, because a database reads its password from a variable only at its first start.
+// SecretsOfData returns a warning for each secret that the deployment changes or empties, if an app that writes data uses
+// it. Such a change is risky, because a database reads its password from a variable only at its first start.
 func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err error) {
-	if lines, err = dep.emptiedSecretsOfData(ctx); err != nil {
+	if lines, err = dep.emptiedSecretWarnings(ctx); err != nil {
 		return nil, err
 	}
 
-	users := map[string][]string{} // the apps with data, by secret
+	users := map[string][]string{} // for each secret, the data-writing apps that use it
 	for _, app := range dep.decl.Intents.Apps {
 		for name := range app.Secrets {
 			if _, brought := dep.decl.Secrets[name]; brought && app.WritesData() {
@@ -46,9 +46,9 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 	return lines, err
 }
 
-// emptiedSecretsOfData returns a warning for each secret that an app with data has in a variable, if the deployment of
-// a Compose project empties it. An empty value is no secret, so a plan shows no changed secret for it.
-func (dep *Deployment) emptiedSecretsOfData(ctx context.Context) (lines []string, _ error) {
+// emptiedSecretWarnings returns a warning for each secret that a Compose deployment empties in the environment of an app that
+// writes data. A plan does not show this as a changed secret, because an empty value is not stored as a secret.
+func (dep *Deployment) emptiedSecretWarnings(ctx context.Context) (lines []string, _ error) {
 	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, intent.App.WritesData) {
 		return nil, nil
 	}
@@ -68,7 +68,7 @@ func (dep *Deployment) emptiedSecretsOfData(ctx context.Context) (lines []string
 	return lines, nil
 }
 
-// emptiesSecret reports whether a variable of an app stays as it is, except that it loses the value of a secret.
+// emptiesSecret reports whether an environment variable of an app changes only by losing its reference to the named secret.
 func emptiesSecret(before, after intent.App, secret string) bool {
 	for name, value := range after.Run.Env {
 		if was := before.Run.Env[name]; was != value && strings.ReplaceAll(was, intent.SecretValue(secret), "") == value {
@@ -94,7 +94,7 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	if !slices.ContainsFunc(leaving, func(app string) bool { return !mesh.stopped[app] }) {
 		return nil
 	}
-	if found, err := dep.hasUnprovedApp(ctx, mesh); err != nil || !found {
+	if found, err := dep.hasAppThatNeverWorked(ctx, mesh); err != nil || !found {
 		return err
 	}
 
@@ -110,7 +110,8 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 		}
 	}
 
-	// No half of a refused change is applied. If the user's consent is missing, Apply gives that refusal.
+	// Plan the whole change first, so that its first half is not applied if the whole would be refused. If only the user's
+	// consent (PartVolumes) is missing, the later Apply call reports that.
 	whole, err := post[struct{ Parted []topology.PartedVolume }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
 	if err != nil || len(whole.Parted) > 0 && !d.PartVolumes {
 		return err
@@ -118,18 +119,18 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 
 	change, err := first.Apply(ctx)
 	if err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeInvalid}, api.CodeOf(err)) {
-		return nil // Apply does it in one step, or gives the same refusal
+		return nil // the later Apply call makes the whole change at once, or reports the same refusal
 	} else if err != nil {
 		return err
 	}
 	dep.committedChanges = append(dep.committedChanges, change.Response.Changes...)
-	// Apply finds these updates done, and gets no warning about them.
+	// Show these warnings now: the later Apply call finds the updates already done, and does not get them again.
 	for _, warning := range slices.Concat(change.Response.UpdateWarnings, change.Response.EarlierData) {
 		dep.client.notifyf(NoticeWarning, "%s", warning)
 	}
 
 	versions := maps.Clone(change.Response.Versions)
-	maps.DeleteFunc(versions, func(app, _ string) bool { return mesh.stopped[app] }) // a caller starts those after Apply
+	maps.DeleteFunc(versions, func(app, _ string) bool { return mesh.stopped[app] }) // do not wait for stopped apps; the caller starts them after Apply
 	if change, err = newChange(dep.client, change.Response, nil, applyGoal(versions, longestDeadline(d.Intents))); err == nil {
 		_, err = change.Wait(ctx, timeout)
 	}
@@ -139,8 +140,9 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	return nil
 }
 
-// retiringApps returns the apps that lose their services but keep lending volumes, and that can run on until the prune.
-// An app cannot if another one is to take over a volume that it writes, as a new database would.
+// retiringApps returns the apps whose Compose service was removed but that stay to share their volumes, and that can keep
+// running until the prune. It leaves out an app if another app, such as a new database, is to take over a volume that it
+// writes.
 func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
 	replaced := map[string]bool{}
 	for _, app := range apps {
@@ -161,10 +163,10 @@ func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
 	return names
 }
 
-// hasUnprovedApp reports whether an app of the deployment is new, or has not worked since an earlier apply added it.
-func (dep *Deployment) hasUnprovedApp(ctx context.Context, mesh presentApps) (bool, error) {
+// hasAppThatNeverWorked reports whether an app of the deployment is new, or has not worked since an earlier apply added it.
+func (dep *Deployment) hasAppThatNeverWorked(ctx context.Context, mesh presentApps) (bool, error) {
 	for _, app := range dep.decl.Intents.Apps {
-		if mesh.isArriving(app.Name) {
+		if mesh.isNewOrAwaitingData(app.Name) {
 			return true, nil
 		}
 		history, err := dep.client.History(ctx, app.Name)

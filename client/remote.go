@@ -44,7 +44,7 @@ func (cfg Config) dial() (connection, error) {
 	if target.Addr == "" {
 		login := *target.Login
 		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, loginUpdater(login)
-		remote.List = len(login.Hosts) < credentials.MaxHosts || login.ListIsOld() // the list of a large mesh is costly
+		remote.List = len(login.Hosts) < credentials.MaxHosts || login.ListIsOld() // listing the hosts of a large mesh is costly, so do it only if the saved list is old
 		target.Addr = "of login " + login.Name
 	} else if remote.Hosts, err = parseHosts(target.Addr); err != nil {
 		return connection{}, err
@@ -80,7 +80,7 @@ func parseHosts(list string) (hosts []failover.Host, err error) {
 	return hosts, nil
 }
 
-// hostsOf returns the hosts of a login, beginning with the one that was typed.
+// hostsOf returns the hosts saved in a login, beginning with the one that the user gave to ganglion login.
 func hostsOf(l credentials.Login) []failover.Host {
 	hosts := []failover.Host{{Addr: l.Addr}}
 	for _, h := range l.Hosts {
@@ -114,7 +114,7 @@ func loginUpdater(l credentials.Login) func(string, []api.Host) []failover.Host 
 // retryOnFailover runs a step that is safe to repeat, and repeats it if the client failed over to another host meanwhile.
 // It makes at most three attempts.
 func (c *Client) retryOnFailover(ctx context.Context, step func() error) error {
-	conn, _ := c.connection() // step reports the error
+	conn, _ := c.connection() // a connection error is reported when the step function runs
 	if conn.remote == nil {
 		return step()
 	}

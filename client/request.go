@@ -29,7 +29,7 @@ func callAgent[T any](c *Client, send func(agent *api.Client, into any) error) (
 		into = nil
 	}
 	err = send(agent, into)
-	return answer, addMissingKind(err)
+	return answer, backfillNotFoundKind(err)
 }
 
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
@@ -51,10 +51,10 @@ func post[T any](ctx context.Context, c *Client, path string, query url.Values, 
 
 // postOnce sends a write under a new idempotency key, so that agents can safely retry it.
 func postOnce[T any](ctx context.Context, c *Client, path string, body any) (T, error) {
-	return postKeyed[T](ctx, c, path, rand.Text(), body)
+	return postWithIdempotencyKey[T](ctx, c, path, rand.Text(), body)
 }
 
-func postKeyed[T any](ctx context.Context, c *Client, path, key string, body any) (T, error) {
+func postWithIdempotencyKey[T any](ctx context.Context, c *Client, path, key string, body any) (T, error) {
 	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.PostOnce(ctx, path, key, body, into) })
 }
 
@@ -93,7 +93,7 @@ func flagText(on bool) string {
 	return "true"
 }
 
-func positiveText[N int | time.Duration](n N) string {
+func formatIfPositive[N int | time.Duration](n N) string {
 	if n <= 0 {
 		return ""
 	}
@@ -110,7 +110,7 @@ func streamLines[T any](ctx context.Context, c *Client, path string, query url.V
 	}
 	return func(yield func(T, error) bool) {
 		agent, err := c.apiClient()
-		if err == nil { // it returns nil once yield has returned false
+		if err == nil { // StreamWithHeader returns nil once yield has returned false
 			err = agent.StreamWithHeader(ctx, path, query, head, func(line []byte) bool { return yield(parse(line)) })
 		}
 		if err != nil {

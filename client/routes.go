@@ -19,7 +19,7 @@ const routesTimeout = 20 * time.Second
 // AwaitRoutes waits briefly until an ingress runs, and each route of the apps has a certificate or has failed to get one.
 // It returns the latest status of those apps. The error says why no ingress runs.
 func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStatus, fault error) {
-	c.warnOfServiceNames(apps)
+	c.warnOfShadowedRoutes(apps)
 	apps = slices.DeleteFunc(slices.Clone(apps), func(st AppStatus) bool { return len(st.Routes) == 0 })
 	if len(apps) == 0 {
 		return nil, nil
@@ -62,9 +62,9 @@ func (c *Client) warnOfOpenRoutes(apps []AppStatus, hosts []api.Host) {
 	}
 }
 
-// warnOfServiceNames warns about each app whose service name is also the name of a route, because the service hides the
+// warnOfShadowedRoutes warns about each app whose service name is also the name of a route, because the service hides the
 // route inside the mesh.
-func (c *Client) warnOfServiceNames(apps []AppStatus) {
+func (c *Client) warnOfShadowedRoutes(apps []AppStatus) {
 	routed := map[string]bool{}
 	for _, st := range apps {
 		for _, r := range st.Routes {

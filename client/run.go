@@ -22,7 +22,7 @@ func (c *Client) Run(ctx context.Context, target string, in io.ReadCloser) (io.R
 	if n != "" {
 		path += "?copy=" + url.QueryEscape(n)
 	}
-	o, err := postKeyed[topology.OneOff](ctx, c, path, rand.Text(), struct{}{})
+	o, err := postWithIdempotencyKey[topology.OneOff](ctx, c, path, rand.Text(), struct{}{})
 	if err != nil {
 		return nil, err
 	}

@@ -23,8 +23,9 @@ func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRe
 	return newChange(c, resp, explainUnknownRoute(err), secretRolloutGoal(resp.Versions))
 }
 
-// EarlierValues finds the secrets of a set whose values changed together with the current versions of the given apps. It
-// maps each secret's name to the version of the value that those apps had when they last worked.
+// EarlierValues returns the secret versions to restore when the given apps are rolled back. It covers the set's secrets
+// whose values changed together with the apps' current versions. Each secret's name maps to the version that those apps used
+// when they last worked.
 func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (map[string]int, error) {
 	secrets, err := c.Secrets(ctx)
 	if err != nil {
@@ -37,7 +38,7 @@ func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (
 
 	values := map[string]int{}
 	for _, app := range apps {
-		history, err := c.History(ctx, app) // the newest first
+		history, err := c.History(ctx, app) // the history lists the newest version first
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +79,7 @@ func judgeSecretRollout(versions map[string]string, list []AppStatus) verdict {
 		}
 	}
 	v := judgeRollout(running, list)
-	v.shortfall = nil // unplaced copies are not caused by the new value
+	v.shortfall = nil // ignore unplaced copies, which a new secret value cannot cause
 	return v
 }
 

@@ -35,7 +35,7 @@ func (c *Client) submitSignature(ctx context.Context, digest, text, from string)
 	defer c.showProgress("")
 	key, lastProgress := rand.Text(), time.Now()
 	for {
-		out, err := postKeyed[api.SignatureResponse](ctx, c, "/v1/artifacts/"+digest+"/signatures", key, api.SignatureRequest{Signature: text, URL: from})
+		out, err := postWithIdempotencyKey[api.SignatureResponse](ctx, c, "/v1/artifacts/"+digest+"/signatures", key, api.SignatureRequest{Signature: text, URL: from})
 		switch {
 		case err != nil || out.Waiting == "":
 			return out, err
@@ -51,7 +51,7 @@ func (c *Client) submitSignature(ctx context.Context, digest, text, from string)
 	}
 }
 
-// submitSignature calls submitSignature and records the signers.
+// submitSignature sends a package's signature to the leader, and records the signers from the answer in ps.signers.
 func (ps *packageSet) submitSignature(ctx context.Context, digest, text, from string) error {
 	out, err := ps.client.submitSignature(ctx, digest, text, from)
 	if err == nil {
@@ -99,7 +99,7 @@ func (ps *packageSet) submitSignaturesFromURL(ctx context.Context, address, dige
 func (ps *packageSet) offerSignature(ctx context.Context, name, digest, text, from string, sigErr error) error {
 	p, err := ps.signingPolicy(ctx)
 	if err != nil || len(p.Keys) == 0 {
-		return err // the mesh trusts no key
+		return err // if the mesh trusts no key, there is no point in submitting a signature
 	}
 	if sigErr == nil {
 		sigErr = ps.submitSignature(ctx, digest, text, from)

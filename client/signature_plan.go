@@ -16,10 +16,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// stillRefused filters the packages that a plan refuses for lack of a signature. It drops those with a valid signature
+// refusalsWithoutSignature filters the packages that a plan refuses for lack of a signature. It drops those with a valid signature
 // file next to them, because Apply would submit that file. For the others it adds why a signature that it found is not
 // valid.
-func (ps *packageSet) stillRefused(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
+func (ps *packageSet) refusalsWithoutSignature(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
 	defer ps.client.showProgress("")
 	ps.client.showProgress("checking signatures")
 
@@ -129,8 +129,8 @@ func parseTrustedKeys(lines []string) (keys []signature.Key) {
 	return keys
 }
 
-// keysOfMesh returns the signing keys that the mesh trusts.
-func (c *Client) keysOfMesh(ctx context.Context) ([]signature.Key, error) {
+// trustedSigningKeys returns the signing keys that the mesh trusts.
+func (c *Client) trustedSigningKeys(ctx context.Context) ([]signature.Key, error) {
 	p, err := c.Signing(ctx)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func (ps *packageSet) packSource(ctx context.Context, file string, directory boo
 		return digest, nil
 	}
 	ps.client.showProgress("packing " + file)
-	abs, _ := filepath.Abs(file) // only for the name
+	abs, _ := filepath.Abs(file) // an error is harmless: the absolute path only names the package
 	l, err := artifact.PrepareTar(ctx, filepath.Base(abs), func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
 	if err != nil {
 		return "", fmt.Errorf("pack %s: %w", file, err)
@@ -44,8 +44,8 @@ func (ps *packageSet) packSource(ctx context.Context, file string, directory boo
 	return string(l.Digest), nil
 }
 
-// CompareSources lists the files and lines that differ for each change of the source of a file or a
-// volume. It leaves out a source that it cannot read from the mesh.
+// CompareSources returns a diff for each change that gives a declared file or volume a new source. The diff lists the
+// differing files and lines. Sources that cannot be read from the mesh are left out.
 func (c *Client) CompareSources(ctx context.Context, changes []intent.Change) []topology.PackageChange {
 	return (&packageSet{client: c}).compareSources(ctx, changes)
 }
@@ -78,7 +78,7 @@ func (ps *packageSet) compareSource(ctx context.Context, before, after string) (
 	if err := errors.Join(errWas, errIs); err != nil {
 		return topology.PackageChange{}, err
 	}
-	out := compareFiles("", entrySummaries(was, is), entrySummaries(is, was))
+	out := compareFiles("", entryFingerprints(was, is), entryFingerprints(is, was))
 
 	var names []string
 	for i, f := range out.Files {
@@ -112,9 +112,9 @@ func (ps *packageSet) compareSource(ctx context.Context, before, after string) (
 	return out, errors.Join(errWas, errIs)
 }
 
-// entrySummaries maps each path of a source to a text that differs whenever the entry does. It leaves out a non-empty
+// entryFingerprints maps each path of a source to a text that differs whenever the entry does. It leaves out a non-empty
 // directory that the other source lacks, because the directory's content already shows the difference.
-func entrySummaries(entries, other map[string]appfiles.Entry) map[string]string {
+func entryFingerprints(entries, other map[string]appfiles.Entry) map[string]string {
 	out := map[string]string{}
 	for name, e := range entries {
 		out[name] = fmt.Sprint(e)

@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Stale offers reads that also answer without a leader, from the state of the reachable hosts. They wait for an election
-// unless too many voters are lost for one. Show their answers to people; for decisions use the reads of Client, which only
-// the leader answers.
+// Stale offers reads that also work without a leader, using the state of the reachable hosts. The reads first wait for an
+// election, unless too many voters are lost to elect a leader. Their answers may be out of date, so use them only for
+// display. For decisions use the reads of Client, which only the leader answers.
 //
 // Use a Stale for one batch of reads, from one goroutine: once a read has found no leader, the later ones do not look for
 // one.
@@ -39,7 +39,8 @@ func (s *Stale) withStaleParam(query url.Values) url.Values {
 	return query
 }
 
-// Apps is Client.StatusAfter without a wait. The cursor is empty if no leader has answered.
+// Apps returns the status of an app, or of all apps if app is empty, even when the mesh has no leader. The cursor is for
+// Client.StatusAfter, and is empty if no leader has answered.
 func (s *Stale) Apps(ctx context.Context, app string) (list []AppStatus, cursor string, err error) {
 	list, head, err := s.client.fetchStatus(ctx, s.withStaleParam(queryOf("app", app)))
 	if mark := api.LeaderlessIn(head); mark != nil {
@@ -48,7 +49,8 @@ func (s *Stale) Apps(ctx context.Context, app string) (list []AppStatus, cursor 
 	return list, head.Get(api.HeaderCursor), err
 }
 
-// Hosts is Client.Hosts. Without a leader it lacks labels, claimed addresses and the notes of other hosts.
+// Hosts lists the hosts like Client.Hosts, but also answers when the mesh has no leader. That answer lacks labels, claimed
+// addresses and the notes of other hosts.
 func (s *Stale) Hosts(ctx context.Context) ([]api.Host, error) {
 	return getStale[[]api.Host](ctx, s, "/v1/hosts", url.Values{})
 }
@@ -63,13 +65,15 @@ func (s *Stale) Peers(ctx context.Context) ([]api.Peer, error) {
 	return getStale[[]api.Peer](ctx, s, "/v1/peers", url.Values{})
 }
 
-// Declared is Client.Declared. It fails if no reachable host has the state of the mesh.
+// Declared returns declarations like Client.Declared, but also answers when the mesh has no leader. It fails if no reachable
+// host has the state of the mesh.
 func (s *Stale) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
 	in, err := getStale[intent.Intents](ctx, s, "/v1/intents", which.toQuery())
 	return in, explainUnknownRoute(err)
 }
 
-// Snapshot is Client.Snapshot. It fails if no reachable host has the state of the mesh.
+// Snapshot returns the state of the mesh like Client.Snapshot, but also answers when the mesh has no leader. It fails if no
+// reachable host has that state.
 func (s *Stale) Snapshot(ctx context.Context) (api.Snapshot, error) {
 	return getStale[api.Snapshot](ctx, s, "/v1/snapshot", url.Values{})
 }

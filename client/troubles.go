@@ -12,8 +12,8 @@ import (
 // Trouble is one problem that the mesh has detected. docs/troubles.md lists the kinds.
 type Trouble = api.Trouble
 
-// Troubles returns the troubles of the mesh, the worst first. Each cause is listed once, with its effects. With the names
-// of apps, it returns only their troubles, and each names its cause.
+// Troubles returns the problems that the mesh has detected, the worst first. Each cause is listed once, with its effects. If
+// apps are named, it returns only their problems, each with its cause.
 //
 // A missing leader is returned as a trouble, not as an error. Notices about recent restarts and boots are left out.
 func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error) {

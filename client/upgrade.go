@@ -55,7 +55,7 @@ func (r *Release) addPackageFile(ctx context.Context, path string) error {
 	return nil
 }
 
-// Push sends the files to the mesh, with the signatures beside them.
+// Push uploads the release's deb and rpm files to the mesh, together with any signature files next to them.
 func (r *Release) Push(ctx context.Context) error { return r.files.push(ctx) }
 
 // Close closes the files.

@@ -17,11 +17,11 @@ type verdict struct {
 	progressMark string // a fingerprint that differs between two checks if there was progress
 
 	details   string        // extra progress text: indented lines, each preceded by a newline
-	stableFor time.Duration // how long done must stay true before it counts
-	shortfall error         // with done: the part of the request that cannot be met
+	stableFor time.Duration // how long the condition must stay met before the wait ends
+	shortfall error         // if done is set: the part of the request that could not be met
 	note      string        // a message to report at once, unless the goal is reached
 
-	result Result // with done; Wait adds the apps
+	result Result // the outcome if done is set; Change.Wait fills in Result.Apps
 }
 
 // finalError returns the error with which the wait ends, if any.
@@ -48,7 +48,8 @@ func (v verdict) requireStable(since *time.Time) verdict {
 	return v
 }
 
-// withMinReadyNote adds to the verdict why update.min_ready keeps one of the awaited copies running.
+// withMinReadyNote adds an explanation to the verdict if one of the awaited copies cannot be stopped because of
+// update.min_ready.
 func (v verdict) withMinReadyNote(g waitGoal, list []AppStatus) verdict {
 	if v.fail != nil {
 		return v

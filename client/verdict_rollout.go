@@ -34,7 +34,7 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 
 		v := judgeAppRollout(versions[app], st).requireSelectedPorts(st)
 		if job := st.AwaitedJob; v.fail != nil && st.Version == versions[app] && versions[job] != "" {
-			v = verdict{waitReason: statustext.NotSteady(st)} // the job's own verdict has the cause
+			v = verdict{waitReason: statustext.NotSteady(st)} // keep waiting: the verdict on the job that this app waits for reports the cause
 		}
 		if v.fail != nil {
 			return v.withBlockedApps(app, list)
@@ -62,8 +62,8 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 	return all
 }
 
-// requireSelectedPorts keeps the wait going while a port of the app has no copy that passes the check which selects its
-// backends.
+// requireSelectedPorts keeps the wait going while a port with a select check has no backend, because no copy passes that
+// check.
 func (v verdict) requireSelectedPorts(st AppStatus) verdict {
 	ports := st.UnselectedPorts()
 	if !v.done || v.shortfall != nil || len(ports) == 0 {
@@ -104,7 +104,7 @@ func (v verdict) withBlockedApps(job string, list []AppStatus) verdict {
 func judgeAppRollout(version string, st AppStatus) verdict {
 	switch {
 	case st.Version != version:
-		return judgeOtherVersion(version, st)
+		return judgeVersionMismatch(version, st)
 	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && isScheduleActive(st):
 		return verdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
@@ -125,7 +125,7 @@ func judgeAppRollout(version string, st AppStatus) verdict {
 		return v
 	}
 
-	if !st.Rollout.Trial() { // during a trial, the rollout judges a failing copy
+	if !st.Rollout.Trial() { // while the new version is on trial, leave a failing copy to the rollout to judge
 		for _, cp := range st.Copies {
 			if cp.State != topology.CopyFailed || cp.Version != version {
 				continue
@@ -149,9 +149,9 @@ func jobFailedVerdict(st AppStatus, why string) verdict {
 	return failedVerdict(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, why)
 }
 
-// judgeOtherVersion judges an app that has another version than the one applied: it
+// judgeVersionMismatch judges an app that has another version than the one applied: it
 // was rolled back, or somebody else changed it.
-func judgeOtherVersion(version string, st AppStatus) verdict {
+func judgeVersionMismatch(version string, st AppStatus) verdict {
 	r := st.Rollout
 	if r.Failed != version {
 		return failedVerdict(OutcomeSuperseded, st, "%s was changed by another apply meanwhile: it is now version %s, not %s", st.App, st.Version, version)
@@ -169,12 +169,12 @@ func judgeOtherVersion(version string, st AppStatus) verdict {
 		if st.Ready < st.Want {
 			runs = fmt.Sprintf("runs, with %d of %d ready", st.Ready, st.Want)
 		}
-		v = failedVerdict(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), aheadSuffix(st))
+		v = failedVerdict(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), notRolledBackAppsSuffix(st))
 	default:
 		v = failedVerdict(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.Held(st))
 	}
 
-	// A rollback can begin and end between two reads. The output is the same then.
+	// Always set the rollback note, so that the output is the same even if the rollback began and ended between two reads.
 	v.note = back
 	return v
 }
@@ -182,12 +182,12 @@ func judgeOtherVersion(version string, st AppStatus) verdict {
 // migratedDataVerdict returns the verdict for an app that fails after a rollback, as its data may have been migrated. The
 // app's reason names the remedies.
 func migratedDataVerdict(st AppStatus) verdict {
-	return failedVerdict(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), aheadSuffix(st))
+	return failedVerdict(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), notRolledBackAppsSuffix(st))
 }
 
-// aheadSuffix returns a message suffix that names the apps of the set which an automatic rollback left at their new
-// version, or "".
-func aheadSuffix(st AppStatus) string {
+// notRolledBackAppsSuffix returns a message suffix that names the other apps in the same set that kept their new version when this app
+// was rolled back automatically. It returns "" if there are none.
+func notRolledBackAppsSuffix(st AppStatus) string {
 	if len(st.Ahead) == 0 {
 		return ""
 	}
@@ -217,9 +217,9 @@ func isScheduleActive(st AppStatus) bool {
 // that reason. Hosts that have just started need a moment to report.
 const unplacedGrace = 3 * time.Second
 
-// judgePlacedCopies judges an app that has unplaced copies by its placed ones. The verdict is done when all of those are
-// ready at the version and the rollout has ended. If no copy is placed, that must last for unplacedGrace. The verdict has
-// a shortfall if a copy was never placed and waits for no particular host.
+// judgePlacedCopies decides whether to stop waiting for an app that has unplaced copies. The wait ends once all placed
+// copies are ready at the given version and the rollout has ended, or once no copy has been placed for unplacedGrace. It
+// ends with an error if some copy was never placed and is not waiting for a particular host.
 func judgePlacedCopies(version string, st AppStatus) (v verdict) {
 	without := statustext.Unplaced(st)
 	if len(without) == 0 {

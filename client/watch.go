@@ -21,9 +21,9 @@ const (
 	retryPause = 200 * time.Millisecond
 )
 
-// Watch yields the status of an app, or of all apps for "": at once, and then whenever it may
-// have changed. It rides out a restart of the agent or an election of up to 20 s. It yields other
-// errors and goes on, until the loop ends or ctx is done.
+// Watch yields the status of an app, or of all apps if app is empty. It yields once immediately, and again whenever the
+// status may have changed. It retries for up to 20 s while the agent restarts or a leader is elected. After yielding an
+// error it continues, until the caller leaves the loop or ctx is done.
 func (c *Client) Watch(ctx context.Context, app string) iter.Seq2[[]AppStatus, error] {
 	return func(yield func([]AppStatus, error) bool) {
 		w := &statusWatch{client: c, app: app}
@@ -43,7 +43,7 @@ func (c *Client) Watch(ctx context.Context, app string) iter.Seq2[[]AppStatus, e
 // call of next returns at once; each later call returns when something may have changed.
 type statusWatch struct {
 	client *Client
-	app    string // empty: all
+	app    string // the app to watch; empty: all apps
 	cursor string
 }
 
