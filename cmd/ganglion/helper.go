@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 )
 
-// runHelper does not return if an agent has started this binary as a helper process, or as the
-// demo's app or live program.
+// runHelper runs this binary as a helper process, or as the demo's app or live program, if an agent has started it in that
+// role. In that case it does not return.
 func runHelper() {
 	agent.RunHelper()
 	demo.RunCopy()

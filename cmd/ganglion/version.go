@@ -24,8 +24,8 @@ func buildVersion() string {
 	return versionOfModule(module)
 }
 
-// versionOfModule returns the version of a build by the go command alone. Go names a commit without
-// a tag v0.0.0-TIME-COMMIT, and a build outside of version control "(devel)".
+// versionOfModule derives the binary's version from the module version, for a plain go build that set none. Go reports
+// v0.0.0-TIME-COMMIT for an untagged commit, and "(devel)" outside of version control.
 func versionOfModule(module string) string {
 	if module == "" || module == "(devel)" {
 		return release + "-dev"
