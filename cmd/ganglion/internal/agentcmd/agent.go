@@ -35,7 +35,7 @@ import (
 type Process struct {
 	Getenv  func(string) string
 	Log     io.Writer
-	Version string // of this binary
+	Version string // the version of this ganglion binary
 }
 
 // Agent returns the command that runs an agent.
@@ -261,7 +261,7 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	defer time.AfterFunc(typicalStartupTime, resident.UnmapProgram).Stop()
 
 	var background sync.WaitGroup
-	defer background.Wait() // or the process could exit before systemd is notified
+	defer background.Wait() // wait, so that systemd is notified before the process exits
 	ending, stop := context.WithCancel(ctx)
 	defer stop()
 	background.Go(func() {
@@ -277,7 +277,7 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	for {
 		err := runAgentOnce(ctx, cfg)
 		if (errors.Is(err, agent.ErrIdentity) || errors.Is(err, agent.ErrSettings)) && ctx.Err() == nil {
-			sdNotify(cfg.Logger, daemon.SdNotifyWatchdog) // the next agent may end before it feeds the watchdog
+			sdNotify(cfg.Logger, daemon.SdNotifyWatchdog) // feed the watchdog now: the restarted agent may end again before it does so
 			continue
 		}
 		if !errors.Is(err, agent.ErrLeft) || ctx.Err() != nil {

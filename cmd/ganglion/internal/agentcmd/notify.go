@@ -61,7 +61,7 @@ func sdNotify(log *slog.Logger, state string) {
 // disk the agent has to stay: it cordons its host, and sends the traffic elsewhere.
 type watchdog struct {
 	socket  string
-	threads fs.FS // of this process, as in /proc
+	threads fs.FS // this process's threads, laid out like /proc/self/task
 	timeout time.Duration
 }
 
@@ -78,14 +78,14 @@ func (w *watchdog) probe(ctx context.Context) error {
 	if v.Mesh == "" { // without a mesh there are no copies to ask for
 		return nil
 	}
-	if _, err := own.Local().Apps(ctx, ""); err != nil && !waitsForDisk(w.threads) {
+	if _, err := own.Local().Apps(ctx, ""); err != nil && !anyThreadBlockedOnDisk(w.threads) {
 		return fmt.Errorf("look at copies: %w", err)
 	}
 	return nil
 }
 
-// waitsForDisk reports whether one of the threads is in uninterruptible sleep.
-func waitsForDisk(threads fs.FS) bool {
+// anyThreadBlockedOnDisk reports whether one of the threads is in uninterruptible sleep.
+func anyThreadBlockedOnDisk(threads fs.FS) bool {
 	all, _ := fs.ReadDir(threads, ".")
 	return slices.ContainsFunc(all, func(thread fs.DirEntry) bool {
 		stat, _ := fs.ReadFile(threads, thread.Name()+"/stat") // the thread may have ended

@@ -19,7 +19,7 @@ func Relay(Process) *cobra.Command {
 	return &cobra.Command{
 		Use: "relay", Hidden: true, Short: "Connect standard input and output to the socket of the agent",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// ignore errors: the agent may be running although its file was damaged later
+			// Ignore errors: the agent may still be running although its configuration file has since been damaged.
 			inFile, _ := readConfigFile(defaultConfig, false)
 			conn, err := net.Dial("unix", cmp.Or(inFile["socket"].text, client.DefaultSocket))
 			if err != nil {
@@ -28,7 +28,7 @@ func Relay(Process) *cobra.Command {
 			defer conn.Close()
 
 			ended := make(chan error, 2)
-			pass := func(to io.Writer, from io.Reader) { // not waited for: the process exits when the first direction ends
+			pass := func(to io.Writer, from io.Reader) { // these goroutines are not joined: the process exits when either direction ends
 				_, err := io.Copy(to, from)
 				ended <- err
 			}

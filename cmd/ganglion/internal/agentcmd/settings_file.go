@@ -26,8 +26,8 @@ const defaultConfig = "/etc/ganglion/agent.hcl"
 // maxConfig bounds the size of a configuration file.
 const maxConfig = 1 << 20
 
-// readConfigFile reads the settings in a configuration file. The file may be absent unless named is set, which means that
-// the user named it.
+// readConfigFile reads the settings in a configuration file. A missing file is an error only if the user chose the path,
+// which the parameter named indicates.
 func readConfigFile(path string, named bool) (settingValues, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) && !named {
