@@ -19,7 +19,7 @@ import (
 // ensureLogin makes sure that this machine has a working login for the mesh, and that the login knows the ssh destinations
 // of the hosts. If needed, it creates an operator token through admin and logs in with it.
 func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error {
-	if a.login == nil && a.Mesh != nil { // a socket or an address is in use
+	if a.login == nil && a.Mesh != nil { // the mesh is reached by a socket or an explicit address, so no login is needed
 		return nil
 	}
 	name := a.MeshName
@@ -55,7 +55,8 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 		return err
 	}
 
-	// else commands would go to this machine's agent, which has no mesh
+	// On a machine with an agent, make the new login the default. Commands would otherwise go to that agent, which is in no
+	// mesh.
 	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.IsHost() {
 		err = l.store.SetDefault(res.Login)
 	}

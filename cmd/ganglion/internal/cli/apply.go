@@ -70,7 +70,7 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 		Args: a.source.requirePath,
 	}
 
-	a.source.addForApply(cmd)
+	a.source.addApplyFlags(cmd)
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the declarations that the set no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
@@ -115,7 +115,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 
-	if err := dep.Push(ctx); err != nil { // push first, so that no plan is refused for a signature that this apply submits
+	if err := dep.Push(ctx); err != nil { // push first, so that the plans below find the signatures that this apply brings
 		return err
 	}
 	if err := a.confirmSecretChanges(ctx, dep); err != nil {
@@ -129,7 +129,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err != nil {
 		return err
 	}
-	if err := a.printCommitted(ctx, dep.Intents(), change.Response); err != nil {
+	if err := a.printCommittedChanges(ctx, dep.Intents(), change.Response); err != nil {
 		return err
 	}
 
@@ -138,15 +138,15 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 			return fmt.Errorf("apply: %w", err)
 		}
 	}
-	if err := a.startStopped(ctx, change.Response.Versions); err != nil || a.detach || len(change.Response.Versions) == 0 {
+	if err := a.startStoppedApps(ctx, change.Response.Versions); err != nil || a.detach || len(change.Response.Versions) == 0 {
 		return err
 	}
 	defer a.warnOfUnencryptedLink(ctx, change.Response)
 	return a.awaitRollout(ctx, change, d.Intents)
 }
 
-// commitInSteps applies the deployment in three steps: the host blocks, the new apps of a pruned project, and then everything.
-// With --detach it does only the last step, because the others wait.
+// commitInSteps applies the deployment in three steps: the host blocks, the new apps of a pruned project, and then
+// everything. With --detach it does only the last step, because the first two involve waiting.
 func (a *applyCmd) commitInSteps(ctx context.Context, dep *client.Deployment) (*client.Change[api.ApplyResponse], error) {
 	if !a.detach {
 		if err := dep.ApplyHosts(ctx, a.timeout); err != nil {
@@ -170,7 +170,7 @@ func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResp
 	}
 }
 
-func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp api.ApplyResponse) error {
+func (a *applyCmd) printCommittedChanges(ctx context.Context, in intent.Intents, resp api.ApplyResponse) error {
 	if a.format.isJSON() {
 		return a.cli.printJSON(resp)
 	}
@@ -195,7 +195,7 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 		changes = printAdditions(a.cli, in, changes)
 	}
 	if len(changes) > 0 || len(resp.Changes) == 0 {
-		printChanges(a.cli, changes, markKeptFiles(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
+		printChanges(a.cli, changes, noteFilesKeptInVolume(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
 	}
 	printReadyCounts(a.cli, resp.Ready)
 	printRetainedData(a.cli.out, resp.Data)
@@ -206,7 +206,7 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 
 // confirmSecretChanges asks at a terminal before a secret of an app with data is changed. A script only gets a warning.
 func (a *applyCmd) confirmSecretChanges(ctx context.Context, dep *client.Deployment) error {
-	lines, _ := dep.SecretsOfData(ctx) // the apply itself reports a refusal
+	lines, _ := dep.SecretsOfData(ctx) // ignore the error: if the change is refused, the apply itself reports that
 	printWarnings(a.cli, lines...)
 	return a.cli.confirm(a.yes || !a.cli.interactive || len(lines) == 0, "apply", "Change it?")
 }
@@ -228,7 +228,7 @@ func (a *applyCmd) confirmPruneOfData(ctx context.Context, dep *client.Deploymen
 	return a.cli.confirm(false, "apply", "Remove these apps?")
 }
 
-// confirmUpgrade asks whether a moved tag may upgrade apps with data.
+// confirmUpgrade asks the user whether to upgrade apps that write data, after their image tag has moved to new content.
 func (a *applyCmd) confirmUpgrade(m client.MovedTag) bool {
 	fmt.Fprintln(a.cli.errs, m)
 	return a.cli.confirm(false, "apply", "Upgrade? If not, the present image stays and the rest is applied.") == nil
@@ -242,7 +242,7 @@ func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.A
 		return fmt.Errorf("apply: %w", err)
 	}
 
-	waiting := a.cli.unplacedLines(ctx, result.Apps)
+	waiting := a.cli.describeUnplacedCopies(ctx, result.Apps)
 	out := a.cli.out
 	if a.format.isJSON() {
 		out = a.cli.errs

@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// startStopped starts the applied apps that a user has stopped. It needs --start or a confirmation, because a pipeline
+// startStoppedApps starts the applied apps that a user has stopped. It needs --start or a confirmation, because a pipeline
 // must not start a database that somebody is repairing.
-func (a *applyCmd) startStopped(ctx context.Context, versions map[string]string) error {
+func (a *applyCmd) startStoppedApps(ctx context.Context, versions map[string]string) error {
 	c := a.cli
 	if !a.start && (!c.interactive || a.detach) {
 		return nil

@@ -39,7 +39,8 @@ deleted apps. If a target cannot be read, the command lists the others and exits
 			q.Of = args[0]
 		}
 		list, err := c.mesh().Backups(cmd.Context(), q)
-		// only now try the name as a service: a deleted app of that name takes precedence
+		// Resolve the name as a Compose service only if it has no backups, so that a deleted app of that name takes
+		// precedence.
 		if len(list.Backups) == 0 && q.Of != "" {
 			if t, unknown := c.findTarget(cmd.Context(), "backup list", q.Of); unknown == nil && t.String() != q.Of {
 				q.Of = t.String()
@@ -62,13 +63,13 @@ deleted apps. If a target cannot be read, the command lists the others and exits
 				unread = append(unread, "backup target "+t.Name+": "+t.Error)
 			}
 		}
-		return cmp.Or(err, failWithAll(c, unread))
+		return cmp.Or(err, reportAllFailures(c, unread))
 	}
 	return cmd
 }
 
-// failWithAll prints each failure but the last, and returns that one as the error.
-func failWithAll(c *cli, failures []string) error {
+// reportAllFailures prints each failure but the last, and returns that one as the error.
+func reportAllFailures(c *cli, failures []string) error {
 	if len(failures) == 0 {
 		return nil
 	}
@@ -152,7 +153,7 @@ func printBackupChores(c *cli, targets []api.BackupTarget, now time.Time) {
 			}
 
 			t.addRow(x.Target, string(x.Kind), state, done, next)
-			if x.Why != "" && target.Error == "" { // else the command ends with the target's current error
+			if x.Why != "" && target.Error == "" { // skip an unreadable target, whose current error is printed at the end
 				reasons = append(reasons, fmt.Sprintf("%s, %s: %s", x.Target, x.Kind, textfile.Escaped(x.Why)))
 			}
 		}

@@ -62,13 +62,13 @@ func checkBackupTargets(ctx context.Context, c *cli, names []string, req api.Che
 		if done.Why == "" {
 			fmt.Fprintf(c.out, "%s: no errors found%s\n", name, checkCoverageText(done.CheckReport))
 		}
-		printRemovals(c, "removed", done.Removed)
+		printRemovedBackups(c, "removed", done.Removed)
 	}
 
 	if f.isJSON() {
 		err = c.printJSON(outcomes)
 	}
-	return cmp.Or(err, failWithAll(c, failures))
+	return cmp.Or(err, reportAllFailures(c, failures))
 }
 
 // checkCoverageText returns a message suffix that says how much of a repository a check has read.
@@ -108,11 +108,11 @@ func listExpiredBackups(ctx context.Context, c *cli, names []string, f *outputFo
 	case len(all) == 0:
 		fmt.Fprintln(c.out, "a check would remove no backup")
 	}
-	printRemovals(c, "would remove", all)
+	printRemovedBackups(c, "would remove", all)
 	return nil
 }
 
-func printRemovals(c *cli, verb string, list []api.Backup) {
+func printRemovedBackups(c *cli, verb string, list []api.Backup) {
 	for _, b := range list {
 		fmt.Fprintf(c.out, "%s: %s backup %s of %s, taken %s\n", b.Target, verb, b.ID, textfile.Escaped(cmp.Or(b.Copy, "the mesh")), b.Taken.UTC().Format(time.RFC3339))
 	}

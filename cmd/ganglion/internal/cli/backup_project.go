@@ -89,7 +89,7 @@ func backUpMesh(ctx context.Context, c *cli, targets []string, f *outputFormat) 
 			fmt.Fprintf(c.out, "the mesh: backed up to %s\n", name)
 		}
 	}
-	return outcomes, failWithAll(c, failures)
+	return outcomes, reportAllFailures(c, failures)
 }
 
 func backUpMeshCommand(c *cli) *cobra.Command {
@@ -122,7 +122,7 @@ and waits for the outcome. The leader also does this by itself soon after a chan
 // confirmation.
 func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, yes bool, w waitFlags) error {
 	req.Choose = func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error) {
-		return chooseSeries(c, last, doubt, yes)
+		return chooseBackupSeries(c, last, doubt, yes)
 	}
 	plan, err := c.mesh().PlanSetRestore(ctx, req)
 	if err != nil {
@@ -146,7 +146,7 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 
 	for _, r := range plan.Copies {
 		if app, _, _ := strings.Cut(r.Copy, "/"); r.Live {
-			if err := backUpBeforeLoad(ctx, c, app, r.Backup.ID, yes, w.timeout); err != nil {
+			if err := backUpBeforeDumpLoad(ctx, c, app, r.Backup.ID, yes, w.timeout); err != nil {
 				return err
 			}
 		}
@@ -165,8 +165,8 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 	return err
 }
 
-// repeatRestoreAdvice says how to restore the same backups again. After backUpBeforeLoad, the newest backup has the data
-// that the restore was meant to replace.
+// repeatRestoreAdvice tells the user how to retry a failed restore with the same backups. If a dump is loaded into a running
+// app, the advice includes --at, because the newest backup may now be the safety backup of the data to be replaced.
 func repeatRestoreAdvice(copies []api.RecoverResponse) string {
 	if !slices.ContainsFunc(copies, func(r api.RecoverResponse) bool { return r.Live }) {
 		return "run the command again"
@@ -175,9 +175,10 @@ func repeatRestoreAdvice(copies []api.RecoverResponse) string {
 	return "run the command again with --at " + newest.Taken.UTC().Format(time.RFC3339)
 }
 
-// chooseSeries picks one of several backup series of a copy, and returns its last backup. At a terminal it asks the user.
-// Otherwise it takes the default series, and fails if that may hold no data.
-func chooseSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api.Backup, error) {
+// chooseBackupSeries picks one of a copy's several series (separate histories) of backups, and returns that series' last backup.
+// At a terminal it asks the user. Otherwise it takes the default series, but returns an error if that series' only backup
+// may be empty.
+func chooseBackupSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api.Backup, error) {
 	name := textfile.Escaped(last.Copy)
 	if !c.interactive || yes {
 		if doubt.MayBeEmpty {

@@ -28,7 +28,7 @@ const (
 	exitFailed  = 1
 	exitUsage   = 2 // bad arguments or input files
 	exitUnknown = 3 // the outcome of a write is not known
-	exitChanges = 2 // plan and diff alone
+	exitChanges = 2 // there are changes; used by comparing commands such as plan and diff
 )
 
 // cli holds the state that all commands of one invocation share: the streams, the environment, the terminal and the client
@@ -37,26 +37,26 @@ type cli struct {
 	in            io.Reader
 	out, errs     io.Writer
 	env           func(string) (string, bool)
-	outIsTerminal bool       // out is a terminal that supports colour
-	errIsTerminal bool       // errs is such a terminal, so progress can be shown
+	outIsTerminal bool       // standard output is a terminal that supports colour
+	errIsTerminal bool       // standard error is a terminal that supports colour and progress lines
 	interactive   bool       // a user can answer prompts
 	columns       func() int // returns the terminal's width; nil or 0: there is no terminal
 	cmdLine       []string   // the arguments of the command line
-	version       string     // of this binary
+	version       string     // the version of this ganglion binary
 
-	client        *client.Client // nil until mesh is called
+	client        *client.Client // the client of the mesh; created by the first call of cli.mesh
 	pushLog       io.Writer      // receives a line for each pushed package and image; nil: no such lines are printed
-	progressLines int            // how many lines at the end of errs show progress
+	progressLines int            // number of progress lines currently shown at the end of standard error
 	showsLayers   bool           // print a line for each layer of a pushed image
 
 	stderrMu    sync.Mutex       // guards progressLines and heldNotices
-	heldNotices *strings.Builder // buffers failover notices while a full-screen view runs; nil: they go to errs
+	heldNotices *strings.Builder // buffers failover notices during a full-screen view; nil: print them at once
 
 	vars  map[string]string // the values of --var and --var-file
 	login string            // the value of --login
 
 	sshDest string        // the value of --ssh
-	sshPool *sshroot.Pool // nil until ssh is called
+	sshPool *sshroot.Pool // the pool of ssh connections; created by the first call of cli.ssh
 
 	agent             *api.Client   // set by --ssh and by tests; nil: GANGLION_ADDR or a login picks the agent
 	completionTimeout time.Duration // overrides defaultCompletionTimeout in tests, unless it is 0
@@ -149,7 +149,7 @@ func userErrorText(err error) string {
 	missing := ""
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		missing = e.Missing
-	} else if r, ok := errors.AsType[*topology.Rejected](err); ok { // from plan --from
+	} else if r, ok := errors.AsType[*topology.Rejected](err); ok { // ganglion plan --from plans locally, and returns this error type
 		missing = r.Missing
 	}
 	switch missing { // the hint is added here because the leader's state machine knows no CLI commands

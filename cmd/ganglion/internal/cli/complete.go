@@ -51,14 +51,14 @@ func addCompletions(c *cli, root *cobra.Command) {
 					return nil, cobra.ShellCompDirectiveNoFileComp
 				}
 				found := completeNames(cmd.Context(), c, kinds[len(before)], typed)
-				if cmd.Name() == "diff" { // also takes a path
+				if cmd.Name() == "diff" { // diff also takes a path, so let the shell complete file names too
 					return found, cobra.ShellCompDirectiveDefault
 				}
 				return found, cobra.ShellCompDirectiveNoFileComp
 			}
 		}
 		for flag, kinds := range completedFlags[cmd.Name()] {
-			// The error is for an unknown flag, which a test rules out.
+			// Registration fails only for an unknown flag, which a test rules out.
 			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 				return completeNames(cmd.Context(), c, kinds, typed), cobra.ShellCompDirectiveNoFileComp
 			})
@@ -106,7 +106,7 @@ func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) [
 
 	slices.Sort(found)
 	return slices.DeleteFunc(slices.Compact(found), func(name string) bool {
-		// Shells evaluate completions, so only names may reach them.
+		// Shells evaluate completions, so offer only strings that are valid names.
 		return !strings.HasPrefix(name, typed) || !resolvableNamePattern().MatchString(name)
 	})
 }

@@ -58,8 +58,8 @@ func (c *cli) printHostNotice(text string) {
 	}
 }
 
-// holdHostNotices buffers connection notices while a full-screen view runs. The returned function prints them.
-func (c *cli) holdHostNotices() (release func()) {
+// bufferFailoverNotices buffers connection notices while a full-screen view runs. The returned function prints them.
+func (c *cli) bufferFailoverNotices() (release func()) {
 	c.stderrMu.Lock()
 	defer c.stderrMu.Unlock()
 	c.heldNotices = &strings.Builder{}

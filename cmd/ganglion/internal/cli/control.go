@@ -80,7 +80,7 @@ mesh decides something new about the copy.`
 			return err
 		}
 		if !cmd.Flags().Changed("timeout") {
-			a.timeout = 0 // 0 selects the client's default, which is as long but pauses while a copy stops
+			a.timeout = 0 // use the client's default: also 2 minutes, but paused while a copy stops
 		}
 		if s.project == "" {
 			return a.run(cmd.Context(), s.target)
@@ -115,7 +115,7 @@ func (a *controlCmd) awaitAndPrint(ctx context.Context, t target, change *client
 		if err != nil {
 			return fmt.Errorf("%s %s: %w", a.verb, t, err)
 		}
-		a.printAffectedCopies(ctx, t, result.Apps[0])
+		a.printCopyWarnings(ctx, t, result.Apps[0])
 		switch {
 		case result.Run != nil:
 			line += "; its run is done: " + orDash(textfile.OneLine(result.Run.Why))
@@ -127,11 +127,11 @@ func (a *controlCmd) awaitAndPrint(ctx context.Context, t target, change *client
 	return nil
 }
 
-// printAffectedCopies prints the copies that a stop, start or restart could not fully act on: unplaced copies, copies on
+// printCopyWarnings prints the copies that a stop, start or restart could not fully act on: unplaced copies, copies on
 // lost hosts, and stopped copies whose mirror is behind.
-func (a *controlCmd) printAffectedCopies(ctx context.Context, t target, st topology.AppStatus) {
+func (a *controlCmd) printCopyWarnings(ctx context.Context, t target, st topology.AppStatus) {
 	if a.verb != "stop" {
-		for _, line := range a.cli.unplacedLines(ctx, []topology.AppStatus{st}) {
+		for _, line := range a.cli.describeUnplacedCopies(ctx, []topology.AppStatus{st}) {
 			fmt.Fprintln(a.cli.errs, line)
 		}
 		return
@@ -188,7 +188,7 @@ func deleteCommand(c *cli) *cobra.Command {
 		}
 
 		if !yes {
-			printRetainedData(c.errs, findData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
+			printRetainedData(c.errs, findAppData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
 		}
 		if err := c.confirm(yes, "delete "+app, fmt.Sprintf("Stop all copies of %s and remove it and its state?", app)); err != nil {
 			return err
@@ -209,7 +209,7 @@ func resolveDeleteArg(ctx context.Context, c *cli, typed string, onlyApp bool) (
 		return s, usagef("delete: %s is a project, and also an app outside of it; name one: ganglion delete %[1]s/, or ganglion delete --app %[1]s", typed)
 	}
 	s.noteIfAlsoProject(c)
-	return s, s.rejectCopy("delete", typed, err)
+	return s, s.requireWholeApp("delete", typed, err)
 }
 
 func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout time.Duration) error {

@@ -16,7 +16,7 @@ events and the history are unchanged.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := c.resolveName(cmd.Context(), "dismiss", args[0], true)
-		if err = s.rejectCopy("dismiss", args[0], err); err != nil {
+		if err = s.requireWholeApp("dismiss", args[0], err); err != nil {
 			return err
 		}
 		apps := s.apps

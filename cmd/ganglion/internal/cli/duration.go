@@ -28,7 +28,7 @@ func (d *longDuration) Set(s string) error {
 
 func (d *longDuration) String() string {
 	if *d == 0 {
-		return "0" // the help then shows no default
+		return "0" // pflag omits a default of "0" from the help
 	}
 	return time.Duration(*d).String()
 }

@@ -51,7 +51,7 @@ func printEndpoints(c *cli, list []api.Endpoint) {
 	}
 	tried := slices.ContainsFunc(list, func(e api.Endpoint) bool { return e.Reach != nil })
 	if tried {
-		t.head, t.noTruncate = append(t.head, "ANSWERS", "WHY"), true // a remedy must not be cut
+		t.head, t.noTruncate = append(t.head, "ANSWERS", "WHY"), true // do not truncate the WHY column, which may hold a command to run
 	}
 
 	for _, e := range list {

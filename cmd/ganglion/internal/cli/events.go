@@ -99,8 +99,8 @@ func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *out
 	return nil
 }
 
-// printMissingHosts names the hosts that could not be asked for their events. hasEvents has the hosts of which some events
-// were printed nevertheless.
+// printMissingHosts warns about the hosts whose event logs could not be read. For a host in hasEvents, some events were
+// printed anyway, so the warning is only about its latest ones.
 func printMissingHosts(c *cli, hosts []string, hasEvents map[string]bool) {
 	if none := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return hasEvents[h] }); len(none) > 0 {
 		fmt.Fprintf(c.errs, "events of %s are missing: they could not be asked\n", strings.Join(none, ", "))

@@ -197,7 +197,7 @@ func (e *execCmd) enterRawMode(start *api.ExecStart) (restore func(), err error)
 }
 
 func terminalSize() api.ExecSize {
-	cols, rows, _ := term.GetSize(int(os.Stdin.Fd())) // zero: not known
+	cols, rows, _ := term.GetSize(int(os.Stdin.Fd())) // on error the size stays zero, which means unknown
 	return api.ExecSize{Rows: uint16(rows), Cols: uint16(cols)}
 }
 
@@ -235,7 +235,7 @@ func (e *execCmd) sendInput(ctx context.Context, w *io.PipeWriter, start api.Exe
 			break
 		}
 	}
-	_ = api.WriteFrame(w, api.FrameStdin, nil) // the stream stays open: its end would end the command
+	_ = api.WriteFrame(w, api.FrameStdin, nil) // signal EOF with an empty frame; closing the stream would end the command
 	<-ctx.Done()
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// fileChange turns a changed field that holds a file's content, or the source of a file or volume, into a heading and the
-// differing files and lines. ok is false for any other field.
+// fileChange returns a heading and a diff for a changed field that holds a file's content, or the source of a file or
+// volume. ok is false for any other field.
 func fileChange(app string, f intent.FieldChange, packages []topology.PackageChange) (heading string, p topology.PackageChange, ok bool) {
 	if key, isFile := strings.CutPrefix(f.Path, "files."); isFile {
 		if key, ok := strings.CutSuffix(key, ".content"); ok {
@@ -30,9 +30,9 @@ func fileChange(app string, f intent.FieldChange, packages []topology.PackageCha
 	return "", p, false
 }
 
-// markKeptFiles adds a note to the files that were removed from the source of a keep_first volume, because they stay in
+// noteFilesKeptInVolume adds a note to the files that were removed from the source of a keep_first volume, because they stay in
 // the volume. It modifies packages and returns it.
-func markKeptFiles(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
+func noteFilesKeptInVolume(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
 	for _, p := range packages {
 		name := strings.TrimSuffix(strings.TrimPrefix(p.Field, "volumes."), ".source")
 		keeps := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Name == p.App && a.Volumes[name].KeepFirst })

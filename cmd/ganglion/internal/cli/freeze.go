@@ -36,7 +36,7 @@ of any host; each line of it may be --hard or the name of an app.`,
 		var apps []string
 		for _, name := range req.Apps {
 			s, err := c.selectApps(cmd.Context(), "freeze", name)
-			if err = s.rejectCopy("freeze", name, err); err != nil {
+			if err = s.requireWholeApp("freeze", name, err); err != nil {
 				return err
 			}
 			if apps = append(apps, s.apps...); s.app != "" {

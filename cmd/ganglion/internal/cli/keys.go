@@ -50,7 +50,7 @@ func keysStatusCommand(c *cli) *cobra.Command {
 			return c.printJSON(st)
 		}
 
-		fmt.Fprintln(c.out, gossipPhaseLine(st))
+		fmt.Fprintln(c.out, gossipKeyStatusLine(st))
 		t := newTable("HOST", "GOSSIP KEY", "CERTIFICATE ENDS")
 		for _, h := range st.Hosts {
 			ends := ""
@@ -65,8 +65,8 @@ func keysStatusCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// gossipPhaseLine describes the state of the gossip key, and of its rotation if one is under way.
-func gossipPhaseLine(st api.KeyStatus) string {
+// gossipKeyStatusLine describes the state of the gossip key, and of its rotation if one is under way.
+func gossipKeyStatusLine(st api.KeyStatus) string {
 	line := fmt.Sprintf("Gossip key %d is in use", st.Generation)
 	switch st.Phase {
 	case topology.GossipInstall:
@@ -144,14 +144,14 @@ func rotateKey(ctx context.Context, c *cli, detach bool) (api.KeyStatus, error) 
 	return awaitRotation(ctx, c, begun, "the rotation goes on (ganglion keys status)")
 }
 
-// awaitRotation waits until the rotation to the key in last is complete on all reachable hosts. advice ends the error
-// message after a timeout.
+// awaitRotation waits until the gossip key rotation that the given status describes is complete on all reachable hosts.
+// After a timeout, advice is appended to the error message.
 func awaitRotation(ctx context.Context, c *cli, last api.KeyStatus, advice string) (api.KeyStatus, error) {
 	defer c.showProgress("")
 	for generation := last.Generation; last.Generation == generation && (last.Phase != topology.GossipSteady || last.Waiting != ""); {
-		c.showProgress(gossipPhaseLine(last))
+		c.showProgress(gossipKeyStatusLine(last))
 		if !sleep.For(ctx, 200*time.Millisecond) {
-			return last, fmt.Errorf("rotate gossip key: not done yet: %s; %s", gossipPhaseLine(last), advice)
+			return last, fmt.Errorf("rotate gossip key: not done yet: %s; %s", gossipKeyStatusLine(last), advice)
 		}
 		st, err := c.mesh().Keys(ctx)
 		if err == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// printLeaderless warns that an answer came without a leader, and says where it came from. It prints nothing if l is nil.
-func (c *cli) printLeaderless(l *api.Leaderless) {
+// printNoLeaderWarning warns that an answer came without a leader, and says where it came from. It prints nothing if l is nil.
+func (c *cli) printNoLeaderWarning(l *api.Leaderless) {
 	if l != nil {
 		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, yellow, textfile.OneLine(l.Trouble())))
 		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, yellow, textfile.OneLine(l.Source())))
@@ -24,7 +24,7 @@ func (c *cli) printLeaderless(l *api.Leaderless) {
 
 // printLocalReflexTroubles prints the troubles of this host's reflexes. It is used when there is no leader to report them.
 func (c *cli) printLocalReflexTroubles(ctx context.Context) {
-	hosts, _ := c.mesh().Stale().Hosts(ctx) // the status is useful without the hosts
+	hosts, _ := c.mesh().Stale().Hosts(ctx) // ignore the error: the status output is useful even without the hosts
 	c.printTroubles(c.errs, c.errIsTerminal, health.OfReflexes(hosts, time.Now()), health.Warning)
 }
 
@@ -35,7 +35,7 @@ func (c *cli) runWithStaleReads(run func(*client.Stale) error) error {
 	if err := run(reads); err != nil || reads.Leaderless == nil {
 		return err
 	}
-	c.printLeaderless(reads.Leaderless)
+	c.printNoLeaderWarning(reads.Leaderless)
 	return &exitError{code: exitFailed}
 }
 

@@ -186,7 +186,7 @@ func printLiveWarnings(c *cli, st api.LiveStatus) {
 	}
 }
 
-// printDecisions prints the changes that a live program made in decisions with an index greater than after.
+// printDecisions prints the changes that a live program has made since the decision with the given index.
 func printDecisions(c *cli, st api.LiveStatus, after uint64) {
 	for _, d := range st.Decisions {
 		for _, change := range d.Changes {

@@ -14,7 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// liveSetName returns the set of a live program: the value of --set, or else the last element of its path.
+// liveSetName returns the name of the set of apps that a live program controls: the value of --set, or else the last element
+// of the program's path.
 func liveSetName(what, set, path string, prune bool) (string, error) {
 	if prune {
 		return "", usagef("%s: --live needs no --prune: a live program always declares its whole set", what)
@@ -33,7 +34,7 @@ func liveSetName(what, set, path string, prune bool) (string, error) {
 func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	c := a.cli
 	set, err := liveSetName("apply", a.source.Set, path, a.prune)
-	if err = cmp.Or(err, a.source.checkLive("apply")); err != nil {
+	if err = cmp.Or(err, a.source.checkLiveProgramFlags("apply")); err != nil {
 		return err
 	}
 	if a.yes && a.detach {

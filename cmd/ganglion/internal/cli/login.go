@@ -171,8 +171,8 @@ func (l *loginCmd) prepareLogin(token, name, dir, storeDir string) (err error) {
 
 // loginKey is the private key and the certificate request of an unfinished login, as stored in pendingKeyFile.
 type loginKey struct {
-	Key []byte `json:"key"` // PEM
-	CSR []byte `json:"csr"` // PEM
+	Key []byte `json:"key"` // the private key, PEM-encoded
+	CSR []byte `json:"csr"` // the certificate signing request, PEM-encoded
 }
 
 // loadOrCreateKey returns the private key of an earlier login attempt, or creates and stores a new one.

@@ -143,7 +143,7 @@ the token stays valid: ganglion token revoke ends it.`,
 
 func (c *cli) completeLogins(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
 	for _, l := range credentials.Open(c.getenv).List() {
-		if credentials.CheckName(l.Name) == nil { // shells evaluate completions
+		if credentials.CheckName(l.Name) == nil { // offer only valid names, because shells evaluate completions
 			names = append(names, l.Name)
 		}
 	}
@@ -153,10 +153,10 @@ func (c *cli) completeLogins(*cobra.Command, []string, string) (names []string, 
 // addLoginFlag lets every command name a login, or a host to reach through ssh.
 func addLoginFlag(c *cli, root *cobra.Command) {
 	root.PersistentFlags().StringVar(&c.login, "login", "", "the login to use, or local for the agent of this machine (ganglion logins)")
-	_ = root.RegisterFlagCompletionFunc("login", c.completeLogins) // the error is for an unknown flag
+	_ = root.RegisterFlagCompletionFunc("login", c.completeLogins) // registration fails only if the flag does not exist
 	root.PersistentFlags().StringVar(&c.sshDest, "ssh", "", "use the agent of this [USER@]HOST as root, through ssh and sudo")
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if cmd.Flags().Changed("login") && c.login == "" { // such as from an unset shell variable
+		if cmd.Flags().Changed("login") && c.login == "" { // an empty value may come from an unset shell variable
 			return usagef("--login: the name is empty; ganglion logins lists the names")
 		}
 		return c.useSSHFlag(cmd)

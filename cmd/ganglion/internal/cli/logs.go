@@ -31,7 +31,7 @@ type logsCmd struct {
 	since        time.Duration
 	showTimes    bool
 	version      string // print only the output of this app version
-	runs         bool   // list the runs
+	runs         bool   // --runs: list the app's runs instead of printing output
 	runNumber    int    // print only this run, where 1 is the latest; 0: all runs
 	format       *outputFormat
 	showCopyName bool                    // lines begin with the name of their copy
@@ -122,7 +122,7 @@ func (v *logsCmd) run(ctx context.Context) error {
 		return nil
 	}
 	for _, id := range sortedKeys(v.lastChunks) {
-		v.markEnd(v.lastChunks[id])
+		v.printExitSeparator(v.lastChunks[id])
 	}
 
 	if err == nil {
@@ -144,7 +144,7 @@ func (v *logsCmd) listCopies(ctx context.Context) ([]topology.CopyStatus, error)
 	if err != nil {
 		return nil, err
 	}
-	v.cli.printLeaderless(reads.Leaderless)
+	v.cli.printNoLeaderWarning(reads.Leaderless)
 
 	if v.target.copy == "" {
 		return list[0].Copies, nil
@@ -167,7 +167,7 @@ func (v *logsCmd) streamLocal(ctx context.Context, list []topology.CopyStatus, q
 	}
 	if len(list) > 1 {
 		err := v.printChunks(v.cli.mesh().Local().Logs(ctx, v.target.app, query))
-		if !isCode(err, api.CodeNotFound) { // an agent of an earlier release reads single copies
+		if !isCode(err, api.CodeNotFound) { // an agent of an earlier release can read only one copy at a time, as done below
 			return err
 		}
 	}
@@ -204,7 +204,7 @@ func (v *logsCmd) printChunk(chunk api.LogChunk) bool {
 		v.firstCopy = chunk.Copy
 	}
 	v.showCopyName = v.showCopyName || v.target.copy == "" && chunk.Copy != v.firstCopy // a second copy has appeared
-	v.markStart(chunk)
+	v.printStartSeparator(chunk)
 	if !v.showCopyName && !v.showTimes {
 		_, err := fmt.Fprint(v.cli.out, chunk.Data)
 		return err == nil
@@ -246,8 +246,8 @@ func (v *logsCmd) linePrefix(c api.LogChunk) string {
 	return v.cli.colour(v.cli.outIsTerminal, dim, text)
 }
 
-// noteUnavailable records that a copy's logs cannot be read. With --follow it only prints a note, because they arrive
-// later.
+// noteUnavailable records the error for a copy whose logs cannot be read. With --follow it only prints a note, because the
+// stream keeps trying.
 func (v *logsCmd) noteUnavailable(err error) {
 	if v.follow {
 		fmt.Fprintf(v.cli.errs, "%v; trying again\n", err)

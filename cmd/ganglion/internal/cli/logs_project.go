@@ -22,7 +22,7 @@ func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query c
 		defer reading.Wait()
 		defer cancel()
 
-		streams := make([]chan *item, len(apps)) // nil ends a stream
+		streams := make([]chan *item, len(apps)) // a nil item marks the end of a stream
 		for i, app := range apps {
 			if streams[i] = streams[0]; i == 0 || !query.Follow {
 				streams[i] = make(chan *item)

@@ -81,7 +81,7 @@ func (v *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
 	if err == nil && v.firstCopy == "" && r.Bytes > 0 && v.readErr == nil && v.since == 0 && v.version == "" && !v.format.isJSON() {
 		v.printSeparator(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
 	}
-	v.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // its last start may have written nothing
+	v.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // take the exit status from the run, whose last process may have written no output
 	return err
 }
 
@@ -96,14 +96,14 @@ func exitText(exit string) string {
 	return exit
 }
 
-// markStart prints separator lines when a chunk comes from a new process of its copy: one for the end of the previous
+// printStartSeparator prints separator lines when a chunk comes from a new process of its copy: one for the end of the previous
 // process, and one for the new start.
-func (v *logsCmd) markStart(c api.LogChunk) {
+func (v *logsCmd) printStartSeparator(c api.LogChunk) {
 	was, known := v.lastChunks[c.Copy]
 	c.Data = ""
 	if known && c.Start != 0 && (was.Start != c.Start || was.Version != c.Version || was.Host != c.Host || !was.Began.Equal(c.Began)) {
 		v.flushPartialLines() // end the unfinished line of the previous start
-		v.markEnd(was)
+		v.printExitSeparator(was)
 		what := fmt.Sprintf("start %d", c.Start)
 		if was.Version != c.Version && c.Version != "" {
 			what = "version " + c.Version
@@ -113,8 +113,8 @@ func (v *logsCmd) markStart(c api.LogChunk) {
 	v.lastChunks[c.Copy] = c
 }
 
-// markEnd prints a separator line with the exit status of the process that wrote the chunk, if that status is known.
-func (v *logsCmd) markEnd(c api.LogChunk) {
+// printExitSeparator prints a separator line with the exit status of the process that wrote the chunk, if that status is known.
+func (v *logsCmd) printExitSeparator(c api.LogChunk) {
 	if c.Exit != "" {
 		v.printSeparator(c.Copy, c.Host, exitText(c.Exit), c.Ended)
 	}

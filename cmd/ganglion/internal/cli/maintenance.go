@@ -23,7 +23,7 @@ type maintenanceCmd struct {
 	req                         api.MaintenanceRequest
 	yes, dryRun, detach, cancel bool
 	timeout                     time.Duration
-	prepare                     func(context.Context) error // runs after the user has agreed; may be nil
+	prepare                     func(context.Context) error // optional step between the user's confirmation and the start, such as an upload
 }
 
 // newMaintenanceCmd adds the flags that reboot and upgrade share to cmd, and returns the struct that holds their values.
@@ -58,7 +58,7 @@ func (m *maintenanceCmd) planAndStart(ctx context.Context) error {
 		return nil
 	}
 
-	m.req.All, m.req.Hosts, m.req.DryRun = false, nil, false // a host that joins meanwhile was not in the plan
+	m.req.All, m.req.Hosts, m.req.DryRun = false, nil, false // request exactly the planned hosts, to exclude any that join meanwhile
 	for _, h := range plan.Hosts {
 		m.req.Hosts = append(m.req.Hosts, h.Host)
 	}

@@ -121,7 +121,7 @@ func TestLoadAsksAgainIfThePresentDataIsNotSaved(t *testing.T) {
 		m.Form()
 		var out bytes.Buffer
 		c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
-		if err := backUpBeforeLoad(t.Context(), c, "kv", "0123abcd", false, time.Minute); err == nil || !strings.Contains(out.String(), "Nothing keeps it") {
+		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", false, time.Minute); err == nil || !strings.Contains(out.String(), "Nothing keeps it") {
 			t.Errorf("%v after %q", err, &out)
 		}
 	})

@@ -128,14 +128,14 @@ func leaveCommand(c *cli) *cobra.Command {
 		}
 
 		reads := c.mesh().Stale()
-		if _, err := reads.Peers(cmd.Context()); isCode(err, api.CodeDenied) { // on a worker
+		if _, err := reads.Peers(cmd.Context()); isCode(err, api.CodeDenied) { // a worker may not list Raft peers, so detect a missing leader by listing hosts
 			_, _ = reads.Hosts(cmd.Context())
 		}
 		if reads.Leaderless != nil { // other errors are left to Leave, which reports them
 			return leaveWithoutLeader(cmd.Context(), c, v, reads.Leaderless, force, yes)
 		}
 
-		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == v.Host && d.Kept != "" })
+		data := findAppData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == v.Host && d.Kept != "" })
 		if !yes {
 			printDataStayingOnHost(c.errs, data)
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// argsHint returns the remedy for a wrong number of arguments that follows the habits of another
-// tool, or "".
+// argsHint returns advice for a command that got the wrong number of arguments, if the mistake looks like the syntax of
+// another tool. Otherwise it returns "".
 func argsHint(cmd *cobra.Command, words []string) string {
 	command := strings.TrimPrefix(cmd.CommandPath(), "ganglion ")
 	takesCopy := slices.Contains([]string{"logs", "stop", "start", "restart", "why"}, command)
@@ -60,9 +60,9 @@ func nameHint(name string) string {
 	return ""
 }
 
-// ownFlagHint returns advice for an unknown flag whose purpose the command serves in another way, or "". words are the
+// flagAlternativeHint returns advice for an unknown flag whose purpose the command serves in another way, or "". words are the
 // arguments that are not flags.
-func ownFlagHint(cmd *cobra.Command, flag string, words []string) string {
+func flagAlternativeHint(cmd *cobra.Command, flag string, words []string) string {
 	command := cmd.Name()
 	switch {
 	case command == "compose" && slices.ContainsFunc(words, func(w string) bool { return slices.Contains(composeVerbs, w) }):

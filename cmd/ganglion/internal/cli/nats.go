@@ -37,7 +37,7 @@ func natsCommand(c *cli) *cobra.Command {
 
 		seen := map[string]bool{}
 		for i, u := range n.URLs {
-			n.URLs[i] = api.PublicURL(u) // agents of the first release include passwords
+			n.URLs[i] = api.PublicURL(u) // strip the passwords that agents of the first release include in URLs
 		}
 		n.URLs = slices.DeleteFunc(n.URLs, func(u string) bool {
 			again := seen[u]

@@ -20,7 +20,7 @@ func notifyCommand(c *cli) *cobra.Command {
 		Long: "Has the leader send a test message, and prints why it was not delivered.\nWithout a name, it tests all declarations.",
 	}
 	test.RunE = func(cmd *cobra.Command, args []string) error {
-		names, err := notifyNames(cmd.Context(), c, args)
+		names, err := selectedWebhookNames(cmd.Context(), c, args)
 		if err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func notifyCommand(c *cli) *cobra.Command {
 				return err
 			}
 		}
-		return failWithAll(c, failures)
+		return reportAllFailures(c, failures)
 	}
 
 	cmd := &cobra.Command{Use: "notify", Short: "Test the webhooks that get troubles", Args: cobra.ArbitraryArgs}
@@ -47,8 +47,8 @@ func notifyCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// notifyNames returns the notify declaration that the arguments name, or all of them if the arguments name none.
-func notifyNames(ctx context.Context, c *cli, named []string) (names []string, err error) {
+// selectedWebhookNames returns the notify declaration that the arguments name, or all of them if the arguments name none.
+func selectedWebhookNames(ctx context.Context, c *cli, named []string) (names []string, err error) {
 	if len(named) > 0 {
 		return named, checkName("notify test", named[0])
 	}
@@ -65,15 +65,15 @@ func notifyNames(ctx context.Context, c *cli, named []string) (names []string, e
 	return names, nil
 }
 
-// printNotifies prints a line for each notify declaration, below the status of all apps.
-func printNotifies(c *cli, about api.Mesh) {
+// printWebhookStatus prints a line for each notify declaration, below the status of all apps.
+func printWebhookStatus(c *cli, about api.Mesh) {
 	for _, n := range about.Notifies {
 		what := "critical troubles"
 		if n.Level == intent.NotifyWarning {
 			what += " and warnings"
 		}
 		switch name := textfile.OneLine(n.Name); {
-		case n.Failure != "": // a failure is printed with the troubles
+		case n.Failure != "": // a failed webhook is reported in the list of troubles instead
 		case n.Heartbeat != 0 && n.Open > 0:
 			fmt.Fprintf(c.errs, "Notify %s gets no heartbeat, because it was sent %s and no \"resolved\" yet.\n", name, phrase.Count(n.Open, "trouble", "troubles"))
 		case n.Heartbeat != 0:

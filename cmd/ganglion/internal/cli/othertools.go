@@ -179,7 +179,7 @@ func (c *cli) flagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if errors.As(err, &unknown) {
 		flag, words := unknown.GetSpecifiedName(), nonFlagArgs(c.cmdLine)
-		if hint := cmp.Or(foreignFlagHint(cmd.Name(), flag, c.cmdLine), ownFlagHint(cmd, flag, words[min(1, len(words)):])); hint != "" {
+		if hint := cmp.Or(foreignFlagHint(cmd.Name(), flag, c.cmdLine), flagAlternativeHint(cmd, flag, words[min(1, len(words)):])); hint != "" {
 			return usagef("%s: %w: %s", cmd.CommandPath(), err, hint)
 		}
 	}

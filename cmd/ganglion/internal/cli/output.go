@@ -112,7 +112,7 @@ func (t *table) write(w io.Writer, paint func(string) string, columns int) {
 const minReasonWidth = 60
 
 // fitLastColumn truncates the WHY or NOTE cell of row n to the terminal's width. If too little space is left beside the
-// other cells, it returns that text in below, for a line of its own.
+// other cells, it returns that text as its second result, to be printed on a line of its own.
 func (t *table) fitLastColumn(n int, line []string, width []int, columns int) (cells []string, below string) {
 	last := len(t.head) - 1
 	if n == 0 || columns <= 0 || t.noTruncate || len(line) <= last || t.head[last] != "WHY" && t.head[last] != "NOTE" {
@@ -204,7 +204,7 @@ func (c *cli) showProgress(text string) {
 		return
 	}
 
-	width := c.terminalWidth() - 1 // a line that is full may wrap
+	width := c.terminalWidth() - 1 // leave one column free, because a full line may wrap
 	if width < 0 {
 		width = 110
 	}

@@ -51,7 +51,7 @@ refused.`,
 
 	cmd.Flags().StringArrayVar(&req.Lose, "lose", nil, "as if this host were lost (repeatable)")
 	cmd.Flags().StringArrayVar(&req.Drain, "drain", nil, "as if this host were drained (repeatable)")
-	source.addForApply(cmd)
+	source.addApplyFlags(cmd)
 	cmd.Flags().BoolVar(&req.Prune, "prune", false, "as for apply")
 	cmd.Flags().BoolVar(&live, "live", false, "as for apply")
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
@@ -73,7 +73,7 @@ refused.`,
 		if !live {
 			return showPlan(cmd.Context(), c, req, source.LoadOptions, args, from, f)
 		}
-		if err := source.checkLive("plan"); err != nil {
+		if err := source.checkLiveProgramFlags("plan"); err != nil {
 			return err
 		}
 		return showLivePlan(cmd.Context(), c, req, args, from, at, f)
@@ -90,7 +90,7 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 
 	var loss overview.WhatIf
 	if len(req.Lose) > 0 && from == "" {
-		if apps, err := c.mesh().Apps(ctx); err == nil { // the plan is useful without the data losses
+		if apps, err := c.mesh().Apps(ctx); err == nil { // on error, print the plan without the estimate of data loss
 			loss = overview.Lose(apps, req.Lose, preview, time.Now())
 		}
 	}
@@ -169,7 +169,7 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 	what := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
 	if from == "" {
 		preview, err = c.mesh().Plan(ctx, d, what)
-		markKeptFiles(d.Intents, preview.Packages)
+		noteFilesKeptInVolume(d.Intents, preview.Packages)
 		return preview, err
 	}
 	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, what); preview.Err != nil {

@@ -52,9 +52,9 @@ func dependencyWaves(apps []intent.App) (list [][]string) {
 	return list
 }
 
-// runProject stops, starts or restarts all apps of a project. It stops each app before the apps that it depends on, and
-// restarts in the reverse order. It starts all at once, because their "after" fields order the start. A restart skips
-// jobs.
+// runProject stops, starts or restarts all apps of a project. Stopping takes each app before the apps that it depends on.
+// Restarting uses the reverse order, and skips jobs. Starting takes all apps at once, because their "after" fields already
+// order the start.
 func (a *controlCmd) runProject(ctx context.Context, project string) error {
 	in, err := a.cli.mesh().Declared(ctx, client.Selection{Set: project})
 	if err != nil {
@@ -91,7 +91,7 @@ func (a *controlCmd) runProject(ctx context.Context, project string) error {
 			}
 		}
 	}
-	return failWithAll(a.cli, failures)
+	return reportAllFailures(a.cli, failures)
 }
 
 // deleteProject asks once, and removes all intents of a project.
@@ -104,7 +104,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	keys := topology.KeysOf(in)
 	if !yes {
 		fmt.Fprintf(c.errs, "project %s has %s\n", project, strings.Join(keys, ", "))
-		printRetainedData(c.errs, findData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
+		printRetainedData(c.errs, findAppData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
 	}
 	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?", project, declarationCounts(in))); err != nil {
 		return err
@@ -146,8 +146,8 @@ func printPublishedPorts(c *cli, list []topology.AppStatus, v health.Verdict) {
 	}
 }
 
-// whyProject explains the apps of a project that are not steady.
-func whyProject(ctx context.Context, c *cli, project string, f *outputFormat) error {
+// explainProjectStatus explains the apps of a project that are not steady.
+func explainProjectStatus(ctx context.Context, c *cli, project string, f *outputFormat) error {
 	if f.isJSON() {
 		return usagef("why %s -o json: name one app of the project, as in %[1]s/SERVICE", project)
 	}

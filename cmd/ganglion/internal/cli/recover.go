@@ -56,7 +56,7 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 			req.Backup.ID = r.Backup.ID
 		}
 		if r.Live {
-			if err := backUpBeforeLoad(ctx, c, t.app, r.Backup.ID, yes, w.timeout); err != nil {
+			if err := backUpBeforeDumpLoad(ctx, c, t.app, r.Backup.ID, yes, w.timeout); err != nil {
 				return err
 			}
 		}
@@ -89,9 +89,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 	return nil
 }
 
-// backUpBeforeLoad backs up the data that loading a dump is about to overwrite. After a failure the user may go on,
+// backUpBeforeDumpLoad backs up the data that loading a dump is about to overwrite. After a failure the user may go on,
 // because a broken database is the usual reason for a restore.
-func backUpBeforeLoad(ctx context.Context, c *cli, app, restored string, yes bool, timeout time.Duration) error {
+func backUpBeforeDumpLoad(ctx context.Context, c *cli, app, restored string, yes bool, timeout time.Duration) error {
 	var result client.Result
 	change, err := c.mesh().BackUp(ctx, app)
 	if err == nil {
@@ -106,8 +106,8 @@ func backUpBeforeLoad(ctx context.Context, c *cli, app, restored string, yes boo
 	return nil
 }
 
-// planRecovery dry-runs the recovery of a copy, and prints its warnings. If several backup series match, it has one chosen
-// and repeats the dry run.
+// planRecovery dry-runs the recovery of a copy, and prints its warnings. If the copy has several series of backups, it lets
+// the user or the default pick one, and repeats the dry run.
 func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool) (api.RecoverResponse, error) {
 	req.DryRun = true
 	planned, err := c.mesh().Recover(ctx, t.String(), req)
@@ -120,7 +120,7 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 		return r, nil
 	}
 
-	b, err := chooseSeries(c, *r.Backup, r.Doubt, yes)
+	b, err := chooseBackupSeries(c, *r.Backup, r.Doubt, yes)
 	if err != nil {
 		return r, err
 	}
@@ -199,7 +199,7 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 
 func isClusterWithBackups(ctx context.Context, c *cli, app string) bool {
 	st, err := c.mesh().Status(ctx, app)
-	return err == nil && client.HasMembers(st) // the restore itself reports an error
+	return err == nil && client.HasMembers(st) // if Status fails, the restore that follows reports the error
 }
 
 // parseTimeOrAge parses a point in time, or an age such as "2h" that counts back from now. A time without a zone is in the

@@ -126,7 +126,7 @@ func (f *recoverFromCmd) readPassword(ctx context.Context, c *cli) (string, erro
 		if err != nil {
 			return "", usagef("read the repository's password: %w", err)
 		}
-		return string(normalizeSecret(text)), nil // normalized as ganglion secret set did when it stored the password
+		return string(normalizeSecret(text)), nil // normalize it the same way as ganglion secret set did when storing it
 	}
 
 	if password, _ := c.env("RESTIC_PASSWORD"); password != "" {
@@ -137,7 +137,7 @@ func (f *recoverFromCmd) readPassword(ctx context.Context, c *cli) (string, erro
 	if !ok || !c.interactive {
 		return "", usagef("recover: there is no terminal to ask for the repository's password; give --password-file FILE, or set RESTIC_PASSWORD")
 	}
-	typed, err := askHidden(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
+	typed, err := promptWithoutEcho(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
 		line, err := t.ReadPassword("Password of the repository: ")
 		if errors.Is(err, io.EOF) {
 			err = errInterrupted

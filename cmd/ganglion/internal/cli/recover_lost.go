@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// recoverLost carries out recover --lost: it restores the quorum without the hosts that are gone for good.
-func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
-	// Drop addresses: a suggested command names a voter by its address if the host does not know its name. The refusal
-	// that follows then gives the name.
+// recoverFromLostHosts carries out recover --lost: it restores the quorum without the hosts that are gone for good.
+func recoverFromLostHosts(ctx context.Context, c *cli, lost []string, yes bool) error {
+	// Ignore addresses in the list. A suggested recover command contains one if the host did not know a voter's name. The
+	// recovery is then refused with a message that gives the name.
 	lost = slices.DeleteFunc(strings.Fields(strings.Join(lost, " ")), func(name string) bool { return strings.Contains(name, ":") })
 	for _, name := range lost {
 		if err := checkName("recover", name); err != nil {
@@ -23,7 +23,7 @@ func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
 		}
 	}
 
-	if root := c.rootTransport(lost...); root != nil { // without a leader, no host can confirm a token
+	if root := c.rootTransport(lost...); root != nil { // use ssh as root, because without a leader no host can verify an access token
 		c.agent = api.New("http://agent", root, "through ssh")
 	}
 
@@ -46,7 +46,7 @@ func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
 		}
 	}
 
-	if _, err := c.mesh().Mesh(ctx); err != nil { // waits until this host knows the leader
+	if _, err := c.mesh().Mesh(ctx); err != nil { // this read blocks until the connected host knows the new leader
 		return fmt.Errorf("mesh %s is recovered on host %s, but: %w", plan.Mesh, plan.Host, err)
 	}
 	fmt.Fprintf(c.out, "Mesh %s is recovered. Join new hosts with ganglion add, or with a token from: ganglion token create\n", plan.Mesh)
@@ -85,7 +85,7 @@ func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
 		fmt.Fprintln(w, "The log has missed changes. These are adopted from the hosts; others are lost, so apply your files again, and revoke tokens again:")
 	}
 	for _, a := range p.Adopted {
-		fmt.Fprintln(w, " ", adoptionText(a))
+		fmt.Fprintln(w, " ", adoptedChangeText(a))
 	}
 	if len(p.LostSecrets) > 0 {
 		fmt.Fprintf(w, "Only the hosts that use them have the values of these secrets; set them again: %s\n", strings.Join(p.LostSecrets, ", "))
@@ -95,7 +95,7 @@ func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
 	}
 }
 
-func adoptionText(a topology.Adoption) string {
+func adoptedChangeText(a topology.Adoption) string {
 	switch a.Kind {
 	case topology.AdoptedHost:
 		return "host " + a.Name + " has joined"

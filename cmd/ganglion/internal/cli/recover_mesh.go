@@ -36,7 +36,7 @@ func recoverCommand(c *cli) *cobra.Command {
 		case named == (from.Repository != ""):
 			return usagef("recover: give either --lost HOST,… if some hosts are left, or --from REPOSITORY if none is")
 		case named:
-			return recoverLost(cmd.Context(), c, lost, yes)
+			return recoverFromLostHosts(cmd.Context(), c, lost, yes)
 		}
 		if dest, err := recoveryHost(cmd.Context(), c); err != nil {
 			return err

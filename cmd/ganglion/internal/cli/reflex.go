@@ -90,7 +90,7 @@ func orElse(s, otherwise string) string {
 	return s
 }
 
-// truncateUnlessWide shortens a cell to at most the given number of characters, unless whole is set.
+// truncateUnlessWide shortens a table cell to at most the given number of characters, unless wide output was requested.
 func truncateUnlessWide(s string, most int, whole bool) string {
 	if r := []rune(s); !whole && len(r) > most {
 		return string(r[:most-1]) + "…"

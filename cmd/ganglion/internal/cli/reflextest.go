@@ -116,7 +116,7 @@ func (r *reflexTestCmd) compileRules(ctx context.Context, what string) (out []*r
 		}
 	} else if what, err = r.cli.expandReflexName(ctx, what); err != nil {
 		return nil, err
-	} else if list, err = r.fetchDeclared(ctx, what); err != nil {
+	} else if list, err = r.fetchReflexesNamed(ctx, what); err != nil {
 		return nil, err
 	}
 
@@ -135,8 +135,8 @@ func (r *reflexTestCmd) compileRules(ctx context.Context, what string) (out []*r
 	return out, nil
 }
 
-// fetchDeclared returns the reflexes of the mesh that have a name, given as NAME or APP/NAME.
-func (r *reflexTestCmd) fetchDeclared(ctx context.Context, name string) (out []api.Reflex, err error) {
+// fetchReflexesNamed returns the mesh's reflexes that match name, which has the form NAME or APP/NAME.
+func (r *reflexTestCmd) fetchReflexesNamed(ctx context.Context, name string) (out []api.Reflex, err error) {
 	list, err := r.cli.mesh().Reflexes(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reflex test %s: there is no such file, and the mesh cannot be asked: %w", name, err)

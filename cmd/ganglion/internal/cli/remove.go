@@ -53,7 +53,7 @@ func removeCommand(c *cli) *cobra.Command {
 			return usagef("remove: --replace goes with --force; without it, the copies move with their data")
 		}
 
-		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == host })
+		data := findAppData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == host })
 		if !yes {
 			printRetainedData(c.errs, data)
 		}
@@ -86,7 +86,7 @@ func removeCommand(c *cli) *cobra.Command {
 		if err != nil || !force {
 			return err
 		}
-		return replaceMembers(cmd.Context(), c, host, replace, !yes, timeout)
+		return replaceClusterMembers(cmd.Context(), c, host, replace, !yes, timeout)
 	}
 	return cmd
 }
@@ -94,12 +94,12 @@ func removeCommand(c *cli) *cobra.Command {
 func printRemoval(c *cli, done api.Removal) {
 	fmt.Fprintln(c.out, removalLine(done))
 	printRetainedData(c.out, done.Data)
-	printExposure(c, done)
+	printExposedCredentials(c, done)
 }
 
-// replaceMembers replaces the cluster members (copies of apps with peers) that a removed host had by empty copies on other
-// hosts, if the user agrees.
-func replaceMembers(ctx context.Context, c *cli, removed string, agreed, mayAsk bool, timeout time.Duration) error {
+// replaceClusterMembers replaces the members of clustered apps that were on a removed host, if the user agrees. Each member starts
+// empty on another host, and gets its data from its peers.
+func replaceClusterMembers(ctx context.Context, c *cli, removed string, agreed, mayAsk bool, timeout time.Duration) error {
 	members, err := c.mesh().MembersOn(ctx, removed)
 	if agreed && err != nil {
 		return fmt.Errorf("find the copies that host %s had: %w", removed, err)
@@ -120,9 +120,10 @@ func replaceMembers(ctx context.Context, c *cli, removed string, agreed, mayAsk 
 		return nil
 	}
 
-	// After a failure, a cluster gets no second empty member. Other clusters are still repaired.
+	// If a replacement fails, skip that cluster's other members, so that it does not get a second empty one. Other clusters
+	// are still repaired.
 	var failures []error
-	failedMember := map[string]string{} // by app
+	failedMember := map[string]string{} // for each app, the member whose replacement failed
 	for _, member := range members {
 		app, _, _ := strings.Cut(member, "/")
 		if first := failedMember[app]; first != "" {
@@ -137,8 +138,8 @@ func replaceMembers(ctx context.Context, c *cli, removed string, agreed, mayAsk 
 	return errors.Join(failures...)
 }
 
-// removalPartNames returns the words that users see for each thing that must be gone after a host is removed from the
-// mesh. The keys are the names in api.Removal.Proved and Unproved, which list what was and was not confirmed as gone.
+// removalPartNames maps the names in api.Removal.Proved and Unproved to the words that users see. Each name stands for
+// something that must be gone after a host is removed, such as its copies.
 func removalPartNames() map[string]string {
 	return map[string]string{
 		"copies": "its copies", "files": "their directories", "peer": "its Raft membership", "identity": "its identity",

@@ -10,10 +10,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// printExposure lists the secrets, keys and tokens that a removed host knows, with the commands that replace them.
-func printExposure(c *cli, r api.Removal) {
+// printExposedCredentials lists the secrets, keys and tokens that a removed host knows, with the commands that replace them.
+func printExposedCredentials(c *cli, r api.Removal) {
 	host := "host " + r.Host
-	printRemedies(c.out, host+" could read these secrets; renew them if you do not trust its disk:", secretRemedies(r))
+	printRemedies(c.out, host+" could read these secrets; renew them if you do not trust its disk:", secretRenewalAdvice(r))
 
 	switch {
 	case r.CertificateKeys:
@@ -25,15 +25,15 @@ func printExposure(c *cli, r api.Removal) {
 			[]topology.Remedy{{Command: "ganglion certificate renew --all"}})
 	}
 
-	printRemedies(c.errs, "tokens that were made on "+host+" are still valid; revoke them if you do not trust the host:", tokenRemedies(r))
+	printRemedies(c.errs, "tokens that were made on "+host+" are still valid; revoke them if you do not trust the host:", tokenRevocationAdvice(r))
 	if len(r.Unproved) > 0 {
 		printRemedies(c.errs, host+" still knows the gossip key; change it if you do not trust the host:",
 			[]topology.Remedy{{Command: "ganglion keys rotate"}})
 	}
 }
 
-// printRemedies prints a heading and the remedies, the least harmful first. It prints nothing for an empty list. The line of
-// a remedy with a precondition begins with that, so that nobody pastes its command together with the others.
+// printRemedies prints a heading and the suggested commands, the least harmful first. It prints nothing for an empty list. A
+// command's precondition comes first on its line, so that nobody pastes that command together with the others.
 func printRemedies(w io.Writer, heading string, list []topology.Remedy) {
 	if len(list) == 0 {
 		return
@@ -53,9 +53,9 @@ func printRemedies(w io.Writer, heading string, list []topology.Remedy) {
 	}
 }
 
-// secretRemedies returns the command that renews each secret. If a repository, its storage or the data of an app checks the
-// value, it must get the new value first.
-func secretRemedies(r api.Removal) (list []topology.Remedy) {
+// secretRenewalAdvice returns the command that renews each secret that a removed host could read. If a backup repository, a
+// storage service or an app's data also holds the value, the advice is to change it there first.
+func secretRenewalAdvice(r api.Removal) (list []topology.Remedy) {
 	for _, secret := range r.Secrets {
 		renew := topology.Remedy{Does: "store the same value", Command: "ganglion secret set " + secret.Name}
 		switch {
@@ -65,7 +65,7 @@ func secretRemedies(r api.Removal) (list []topology.Remedy) {
 			renew.If = "you have a new value from the storage of backup target " + strings.Join(r.Credentials[secret.Name], ", ")
 		case len(r.WithData[secret.Name]) > 0:
 			renew.If = "you have changed " + secret.Name + " in the data of " + strings.Join(r.WithData[secret.Name], ", ")
-			renew.Harm = topology.HarmOutage // the apps restart
+			renew.Harm = topology.HarmOutage // a new value restarts the apps that use the secret
 		case secret.Generated:
 			renew = topology.Remedy{Command: "ganglion secret generate " + secret.Name}
 		default:
@@ -76,8 +76,8 @@ func secretRemedies(r api.Removal) (list []topology.Remedy) {
 	return list
 }
 
-// tokenRemedies returns the command that revokes each token that was made on the host.
-func tokenRemedies(r api.Removal) (list []topology.Remedy) {
+// tokenRevocationAdvice returns the command that revokes each token that was made on the host.
+func tokenRevocationAdvice(r api.Removal) (list []topology.Remedy) {
 	for _, token := range r.Tokens {
 		revoke := topology.Remedy{Does: "admits hosts", Command: "ganglion token revoke " + token.ID}
 		switch {

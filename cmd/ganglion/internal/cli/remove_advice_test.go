@@ -30,7 +30,7 @@ host h3 still knows the gossip key; change it if you do not trust the host:
   ganglion keys rotate
 `
 	var out strings.Builder
-	if printExposure(&cli{out: &out, errs: &out}, removal); out.String() != want {
+	if printExposedCredentials(&cli{out: &out, errs: &out}, removal); out.String() != want {
 		t.Errorf("got:\n%s\nwant:\n%s", &out, want)
 	}
 }

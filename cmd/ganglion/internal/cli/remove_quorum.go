@@ -32,14 +32,14 @@ func quorumWarning(ctx context.Context, c *cli, host string) string {
 	return quorumText(hosts, host, singletons)
 }
 
-// quorumText says how many host failures the mesh survives without the host gone, and how to improve that. It is empty if
-// the mesh keeps its number of voters and can still lose one.
+// quorumText says how many host failures the mesh can survive after the given host is removed, and how to improve that. It
+// returns "" if the mesh keeps its number of voters and can still lose one.
 func quorumText(hosts []api.Host, gone string, singletons []string) string {
 	if len(hosts) < 2 || !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == gone }) {
 		return ""
 	}
 
-	var before, left int // hosts that may vote
+	var before, left int // number of hosts that may vote, before and after the removal
 	var failed []string
 	for _, h := range hosts {
 		if h.NeverVoter {

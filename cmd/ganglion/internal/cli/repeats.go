@@ -7,7 +7,7 @@ import "github.com/ganglion-mesh/ganglion/events"
 // the whole mesh was down.
 type eventDeduper struct {
 	seen map[string]bool
-	ring []string // the ids in seen, as a ring buffer; once it is full, next indexes the oldest
+	ring []string // ring buffer of the remembered event ids; once full, ring[next] is the oldest
 	next int
 }
 

@@ -21,10 +21,10 @@ type selection struct {
 	apps    []string // the apps of the project
 	// alsoProject is set if the argument names an app, and also a project that has other apps.
 	alsoProject bool
-	set         string // the set that the app belongs to
+	set         string // the set of apps, such as a Compose project, that the app belongs to
 }
 
-// appsOfSet returns the apps of a set.
+// appsOfSet returns the names of the apps that belong to a set, such as a Compose project.
 func appsOfSet(all []api.SetApp, set string) (apps []string) {
 	for _, a := range all {
 		if a.Set == set && set != "" {
@@ -202,12 +202,12 @@ func (c *cli) findTarget(ctx context.Context, operation, typed string) (target, 
 // findApp resolves the argument of a command that takes an app.
 func (c *cli) findApp(ctx context.Context, operation, typed string) (string, error) {
 	s, err := c.resolveName(ctx, operation, typed, false)
-	return s.app, s.rejectCopy(operation, typed, err)
+	return s.app, s.requireWholeApp(operation, typed, err)
 }
 
-// rejectCopy returns an error if the selection names a single copy, for commands that take only whole apps. Otherwise it
+// requireWholeApp returns an error if the selection names a single copy, for commands that take only whole apps. Otherwise it
 // returns err, the error of the lookup.
-func (s selection) rejectCopy(operation, typed string, err error) error {
+func (s selection) requireWholeApp(operation, typed string, err error) error {
 	if s.app != "" && (s.copy != "" || err != nil) {
 		return cmp.Or(checkName(operation, typed), err)
 	}

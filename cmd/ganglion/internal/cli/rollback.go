@@ -56,7 +56,7 @@ if a service was pruned since, or if that apply only added or replaced services.
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := c.selectApps(cmd.Context(), "rollback", args[0])
-		if err = s.rejectCopy("rollback", args[0], err); err != nil {
+		if err = s.requireWholeApp("rollback", args[0], err); err != nil {
 			return err
 		}
 		switch {
@@ -79,7 +79,7 @@ func (b *rollbackCmd) run(ctx context.Context, app string) error {
 	if err != nil {
 		return err
 	}
-	list, _ := b.cli.mesh().Apps(ctx) // the apps are only needed for the note
+	list, _ := b.cli.mesh().Apps(ctx) // ignore the error: the list is needed only for the note below
 	if i := slices.IndexFunc(list, func(st topology.AppStatus) bool { return st.App == app }); i >= 0 && len(list[i].Ahead) > 0 {
 		printNotes(b.cli, []string{topology.AheadReason(list[i].Ahead) + "; ganglion rollback APP takes one back"})
 	}
@@ -102,7 +102,7 @@ func (b *rollbackCmd) requestRollback(ctx context.Context, app string) (*client.
 		if resp.Earlier != "" {
 			fmt.Fprintf(b.cli.out, "an earlier version: ganglion rollback %s --to %s\n", app, resp.Earlier)
 		}
-	case resp.From == "" || resp.From == version: // the agent is of an earlier release, or the app was already rolling back to it
+	case resp.From == "" || resp.From == version: // an earlier release omits From, or the app was already rolling back to this version
 		fmt.Fprintf(b.cli.out, "%s goes back to version %s\n", app, version)
 	default:
 		fmt.Fprintf(b.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)
@@ -120,7 +120,7 @@ func (b *rollbackCmd) awaitAndPrint(ctx context.Context, app string, change *cli
 	if err != nil {
 		return fmt.Errorf("rollback %s: %w", app, err)
 	}
-	if waiting := b.cli.unplacedLines(ctx, result.Apps); len(waiting) > 0 {
+	if waiting := b.cli.describeUnplacedCopies(ctx, result.Apps); len(waiting) > 0 {
 		fmt.Fprintln(b.cli.out, waiting[0])
 		return nil
 	}
@@ -139,7 +139,7 @@ func (b *rollbackCmd) runProjectOfOneApp(ctx context.Context, project, app strin
 	if err := b.run(ctx, app); err != nil {
 		return err
 	}
-	if err := last.checkNoneIsPruned(project); err != nil {
+	if err := last.checkNoServicePruned(project); err != nil {
 		return err
 	}
 	return b.checkProjectIsUp(ctx, project)
@@ -157,7 +157,8 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 		return err
 	}
 
-	// The mesh takes back a failed version by itself, but not the values that came with it.
+	// The mesh rolls back a failed version automatically, but not the secret values that came with it. So also restore the
+	// secrets of apps that were already rolled back.
 	var failures, ahead []string
 	order := slices.Concat(dependencyWaves(last.updated)...)
 	secrets, err := b.rollBackSecrets(ctx, project, slices.Concat(order, last.goneBack))
@@ -184,7 +185,7 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 		} else if err != nil {
 			failures = append(failures, err.Error())
 			if e, ok := errors.AsType[*client.ChangeError](err); ok && e.App.Version == changes[i].Response.From {
-				ahead = append(ahead, app) // the earlier version has failed
+				ahead = append(ahead, app) // the earlier version failed, so the app is at its new version again
 			}
 		}
 	}
@@ -192,11 +193,11 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 	if len(ahead) > 0 {
 		failures = append(failures, "rollback "+project+": these apps keep their new versions: "+strings.Join(ahead, ", "))
 	}
-	if err := last.checkNoneIsPruned(project); err != nil {
+	if err := last.checkNoServicePruned(project); err != nil {
 		failures = append(failures, err.Error())
 	}
 	if len(failures) > 0 {
-		return failWithAll(b.cli, failures)
+		return reportAllFailures(b.cli, failures)
 	}
 	return b.checkProjectIsUp(ctx, project)
 }
@@ -249,25 +250,27 @@ func (b *rollbackCmd) awaitAutomaticRollbacks(ctx context.Context, project strin
 		return st.Set == project && st.Rollout.Failed != "" && st.Rollout.Outcome == "" && st.State != topology.AppStopped
 	}
 	for list, err := range b.cli.mesh().Watch(ctx, "") {
-		if err != nil || !slices.ContainsFunc(list, isGoingBack) { // the caller's own read reports an error
+		if err != nil || !slices.ContainsFunc(list, isGoingBack) { // on error just stop: the caller reads the status again and reports it
 			return
 		}
 	}
 }
 
-// lastApply sorts the apps that got their versions from the last apply that changed a project.
+// lastApply describes the last apply that changed a project. It groups the apps of that apply by how a rollback must treat
+// them.
 type lastApply struct {
 	index    uint64
-	isFirst  bool         // no app has a version of an earlier apply
-	updated  []intent.App // these can go back
+	isFirst  bool         // this was the first apply: no app has a version from an earlier one
+	updated  []intent.App // apps that the apply updated, and that can be rolled back
 	goneBack []string
-	added    []string // services of a Compose project without an earlier version
-	retired  []string // see lending.IsRetired
-	pruned   []string // services that were removed with that apply or later, and have not been declared again
-	notes    []string // one for each app that keeps its version
+	added    []string // Compose services that have no earlier version to return to
+	retired  []string // apps whose service was removed, and that only keep volumes for other apps
+	pruned   []string // services removed by that apply or a later one, and not declared again
+	notes    []string // a message for each app that the rollback leaves at its version
 }
 
-// checkReversible fails if only the earlier files can undo the apply, because a rollback neither adds nor removes a service.
+// checkReversible returns an error if a rollback cannot undo the apply, because it would have to add or remove a service.
+// The user must then apply the earlier files.
 func (a lastApply) checkReversible(project string) error {
 	switch {
 	case len(a.retired) > 0:
@@ -278,8 +281,8 @@ func (a lastApply) checkReversible(project string) error {
 	return nil
 }
 
-// checkNoneIsPruned fails if the project lacks a service that it had before the apply.
-func (a lastApply) checkNoneIsPruned(project string) error {
+// checkNoServicePruned fails if the project lacks a service that it had before the apply.
+func (a lastApply) checkNoServicePruned(project string) error {
 	if len(a.pruned) == 0 {
 		return nil
 	}
@@ -294,7 +297,7 @@ func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last l
 
 	oldest := uint64(math.MaxUint64)
 	for _, app := range in.Apps {
-		list, err := b.cli.mesh().History(ctx, app.Name) // the newest first
+		list, err := b.cli.mesh().History(ctx, app.Name) // the history lists the newest version first
 		if err != nil {
 			return last, err
 		}
@@ -308,7 +311,7 @@ func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last l
 			last = lastApply{index: list[i].Index}
 		}
 		if list[i].Index == last.index {
-			earlier, err := b.earlierSpec(ctx, app.Name, list[i].Version, list)
+			earlier, err := b.previousWorkingSpec(ctx, app.Name, list[i].Version, list)
 			if err != nil {
 				return last, err
 			}
@@ -325,8 +328,9 @@ func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last l
 	return last, nil
 }
 
-// earlierSpec returns the last proved version of an app other than the applied one, or nil.
-func (b *rollbackCmd) earlierSpec(ctx context.Context, app, applied string, history []api.AppVersion) (*intent.App, error) {
+// previousWorkingSpec returns the declaration of the app's last version that rolled out successfully, other than the applied
+// version. It returns nil if there is none.
+func (b *rollbackCmd) previousWorkingSpec(ctx context.Context, app, applied string, history []api.AppVersion) (*intent.App, error) {
 	i := slices.IndexFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) && v.Version != applied })
 	if i < 0 {
 		return nil, nil
@@ -338,7 +342,8 @@ func (b *rollbackCmd) earlierSpec(ctx context.Context, app, applied string, hist
 	return &in.Apps[0], nil
 }
 
-// add records an app that got the version applied. earlier is the result of earlierSpec.
+// add classifies one app of the apply for the rollback. applied is the version that the apply gave the app. earlier is the
+// declaration of its previous successful version, or nil.
 func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion, earlier *intent.App) {
 	isCurrent := func(v api.AppVersion) bool { return v.Current && v.Version == applied }
 
@@ -349,7 +354,7 @@ func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion
 		a.goneBack = append(a.goneBack, app.Name)
 	case app.Once:
 		a.notes = append(a.notes, fmt.Sprintf("job %s keeps its new version; to run the earlier one, use ganglion rollback %[1]s", app.Name))
-	case earlier != nil && lending.IsRetired(*earlier): // that version must not get a copy
+	case earlier != nil && lending.IsRetired(*earlier): // the earlier version only kept a volume, and must not be run
 		a.notes = append(a.notes, app.Name+" keeps its version: before, it only kept a volume for other services")
 		a.added = append(a.added, app.Name)
 	case earlier == nil:

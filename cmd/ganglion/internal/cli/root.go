@@ -30,7 +30,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 			return helpOrUnknown(cmd, args)
 		},
 	}
-	// Not cobra's flag: its text needs a template, which enlarges the binary by 8 MB.
+	// Define --version here: cobra's built-in flag uses a text template, which enlarges the binary by 8 MB.
 	root.Flags().BoolVarP(&showVersion, "version", "v", false, "print the version of this binary")
 	root.SetFlagErrorFunc(c.flagError)
 

@@ -96,7 +96,7 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 	}
 	app := d.Intents.Apps[i].Name
 
-	restarted := narrowToOneOff(&d, app, present)
+	restarted := keepAppsNeededForRun(&d, app, present)
 	if len(d.Intents.Apps) == 0 {
 		return app, nil
 	}
@@ -142,11 +142,11 @@ func (r *runAppResolver) confirmSideEffect(needed bool, app, effect string) erro
 	return r.cli.confirm(r.yes || !needed, "run "+app, "For "+app+", "+effect+". Go on?")
 }
 
-// narrowToOneOff reduces the declaration of a project to the part that a one-off command of app needs: app itself without
-// copies, the apps that it starts after, and, without copies, the other apps that it refers to. Apps that already have
-// copies stay as they are, with their secrets, except that volumes which the chosen apps mount from them become shared. It
-// returns the apps that must restart for that.
-func narrowToOneOff(d *client.Declaration, app string, present intent.Intents) (restarted []string) {
+// keepAppsNeededForRun reduces a project's declaration to what a one-off command of app needs. The apps that app starts after get
+// their copies. The app itself, and the other apps that it refers to, are declared without copies. Apps that already have
+// copies keep their declarations and secrets, but a volume that must be mounted from one of them becomes shared. The result
+// lists the apps that must restart for that.
+func keepAppsNeededForRun(d *client.Declaration, app string, present intent.Intents) (restarted []string) {
 	file, mesh := appsByName(d.Intents.Apps), appsByName(present.Apps)
 	chosen, started := map[string]intent.App{}, map[string]bool{}
 
@@ -225,7 +225,8 @@ func withoutCopies(a intent.App) intent.App {
 	return a
 }
 
-// withSharedVolumes returns a copy of app a in which each volume is shared if it is shared in a or in like.
+// withSharedVolumes returns a clone of the first app, in which the volumes that the second app shares are also marked as
+// shared.
 func withSharedVolumes(a, like intent.App) intent.App {
 	a.Volumes = maps.Clone(a.Volumes)
 	for name, v := range a.Volumes {

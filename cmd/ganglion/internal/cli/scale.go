@@ -62,7 +62,7 @@ func (s *scaleCmd) run(ctx context.Context, app string, n int) error {
 		return fmt.Errorf("scale %s: %w", app, err)
 	}
 	line := fmt.Sprintf("%s: %d of %d ready", app, n, n)
-	if waiting := s.cli.unplacedLines(ctx, result.Apps); len(waiting) > 0 {
+	if waiting := s.cli.describeUnplacedCopies(ctx, result.Apps); len(waiting) > 0 {
 		line = waiting[0]
 	}
 	fmt.Fprintln(s.cli.out, line)

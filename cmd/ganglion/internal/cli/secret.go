@@ -45,15 +45,15 @@ type secretCmd struct {
 	format  *outputFormat
 }
 
-// finishCommand adds the flags, argument check and RunE function that the secret commands share. prepare fills in the
+// addSharedFlagsAndRun adds the flags, argument check and RunE function that the secret commands share. prepare fills in the
 // request before it is sent.
-func (s *secretCmd) finishCommand(cmd *cobra.Command, prepare func(ctx context.Context, name string) error) *cobra.Command {
+func (s *secretCmd) addSharedFlagsAndRun(cmd *cobra.Command, prepare func(ctx context.Context, name string) error) *cobra.Command {
 	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &s.timeout, "timeout", 10*time.Minute, "how long to wait for the rollout without progress")
 	s.format = formatFlag(cmd)
 
 	cmd.Args = func(cmd *cobra.Command, words []string) error {
-		// the error must not repeat the words, which may be a secret
+		// The error must not quote the arguments, which may contain a secret value.
 		if len(words) > 1 || len(words) == 1 && strings.Contains(words[0], "=") {
 			return usagef("%s: want only the name; a value in the command line would stay in the shell's history, so ganglion secret set reads it from standard input", cmd.CommandPath())
 		}
@@ -91,7 +91,7 @@ update rules. If it fails, the app goes back to the old value.`,
 	}
 	cmd.Flags().BoolVar(&raw, "raw", false, "store standard input byte for byte")
 	s.addNewValueFlags(cmd)
-	return s.finishCommand(cmd, func(ctx context.Context, name string) (err error) {
+	return s.addSharedFlagsAndRun(cmd, func(ctx context.Context, name string) (err error) {
 		if err = s.confirmReplacement(ctx, name); err == nil {
 			s.req.Value, err = readSecret(ctx, c, name, raw)
 		}
@@ -107,11 +107,11 @@ func generateSecretCommand(c *cli) *cobra.Command {
 exists gets a new value, unless you give --if-missing.`,
 	}
 	s.addNewValueFlags(cmd)
-	return s.finishCommand(cmd, s.confirmReplacement)
+	return s.addSharedFlagsAndRun(cmd, s.confirmReplacement)
 }
 
-// confirmReplacement asks on a terminal before replacing a generated value that is in use, because nobody has seen that
-// value and could set it again.
+// confirmReplacement asks for confirmation on a terminal before replacing a generated secret that is in use. Nobody has seen
+// the old value, so nobody could type it in again.
 func (s *secretCmd) confirmReplacement(ctx context.Context, name string) error {
 	if !s.cli.interactive || s.yes || s.req.IfMissing {
 		return nil
@@ -154,7 +154,7 @@ func rollbackSecretCommand(c *cli) *cobra.Command {
 value for 7 days after its last use.`,
 	}
 	to := cmd.Flags().String("to", "", "a version that ganglion secret list shows, such as v2")
-	return s.finishCommand(cmd, func(context.Context, string) (err error) {
+	return s.addSharedFlagsAndRun(cmd, func(context.Context, string) (err error) {
 		if s.req.To, err = strconv.Atoi(strings.TrimLeft(*to, "vV")); *to != "" && (err != nil || s.req.To < 1) {
 			return usagef("secret rollback: --to %q: want a version such as v2", *to)
 		}

@@ -21,7 +21,7 @@ var errInterrupted = errors.New("interrupted")
 // readSecret asks for the value of a secret on a terminal, and otherwise reads standard input.
 func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byte, err error) {
 	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		value, err = askHidden(ctx, c, f, func(t *term.Terminal) ([]byte, error) { return askTwice(t, name) })
+		value, err = promptWithoutEcho(ctx, c, f, func(t *term.Terminal) ([]byte, error) { return promptForSecretTwice(t, name) })
 	} else if value, err = io.ReadAll(io.LimitReader(c.in, topology.MaxSecretBytes+1)); !raw && len(value) <= topology.MaxSecretBytes {
 		value = normalizeSecret(value)
 	}
@@ -52,8 +52,8 @@ func normalizeSecret(value []byte) []byte {
 	return text
 }
 
-// askHidden calls ask with the terminal in raw mode, so that the typed text is not echoed. It returns early when ctx ends.
-func askHidden(ctx context.Context, c *cli, tty *os.File, ask func(*term.Terminal) ([]byte, error)) ([]byte, error) {
+// promptWithoutEcho calls ask with the terminal in raw mode, so that the typed text is not echoed. It returns early when ctx ends.
+func promptWithoutEcho(ctx context.Context, c *cli, tty *os.File, ask func(*term.Terminal) ([]byte, error)) ([]byte, error) {
 	before, err := term.MakeRaw(int(tty.Fd()))
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func askHidden(ctx context.Context, c *cli, tty *os.File, ask func(*term.Termina
 
 	var value []byte
 	done := make(chan error, 1)
-	go func() { // not joined after a signal, which ends the process
+	go func() { // after a signal this goroutine is abandoned, because the process exits
 		var err error
 		value, err = ask(term.NewTerminal(struct {
 			io.Reader
@@ -78,9 +78,9 @@ func askHidden(ctx context.Context, c *cli, tty *os.File, ask func(*term.Termina
 	}
 }
 
-// askTwice prompts for a secret's value twice. The second prompt catches a typing error, and the second line of a pasted
+// promptForSecretTwice prompts for a secret's value twice. The second prompt catches a typing error, and the second line of a pasted
 // file.
-func askTwice(t *term.Terminal, name string) ([]byte, error) {
+func promptForSecretTwice(t *term.Terminal, name string) ([]byte, error) {
 	var typed [2]string
 	for i, prompt := range []string{"Value of " + name + ": ", "The same again: "} {
 		var err error

@@ -211,8 +211,8 @@ func serviceAddressText(st topology.AppStatus) string {
 	return line
 }
 
-// joinsInternalOnly reports whether a change adds an app whose networks are all internal.
-func joinsInternalOnly(ch intent.Change) bool {
+// addsInternalOnlyApp reports whether a change adds an app whose networks are all internal.
+func addsInternalOnlyApp(ch intent.Change) bool {
 	internal := map[string]bool{}
 	for _, f := range ch.Fields {
 		if rest, ok := strings.CutPrefix(f.Path, "networks."); ok && ch.Op == intent.OpAdd {
@@ -227,7 +227,7 @@ func joinsInternalOnly(ch intent.Change) bool {
 // publishedPortNotes returns a note for each port that the changes publish, saying who can reach it.
 func publishedPortNotes(changes []intent.Change) (notes []string) {
 	for _, ch := range changes {
-		if joinsInternalOnly(ch) {
+		if addsInternalOnlyApp(ch) {
 			continue
 		}
 		for _, f := range ch.Fields {

@@ -97,7 +97,7 @@ func (s *showCmd) resolveArg(ctx context.Context, name string) (string, error) {
 	}
 	found, err := s.cli.resolveName(ctx, "show", name, s.version == "")
 	s.set = found.project
-	return found.app, found.rejectCopy("show", name, err)
+	return found.app, found.requireWholeApp("show", name, err)
 }
 
 func diffCommand(c *cli) *cobra.Command {
@@ -118,7 +118,7 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := os.Stat(args[0]); err != nil && strings.Count(args[0], "/") == 1 && !strings.Contains(args[0], ".") {
-			if app, err := c.findApp(cmd.Context(), "diff", args[0]); err == nil { // PROJECT/SERVICE
+			if app, err := c.findApp(cmd.Context(), "diff", args[0]); err == nil { // the argument is PROJECT/SERVICE, not a file path
 				args[0] = app
 			}
 		}

@@ -85,7 +85,7 @@ func readSignatures(verb string, files []string) (texts []string, _ error) {
 func artifactTrustCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "trust NAME KEY", Short: "Trust a signing key: a minisign or ssh-ed25519 public key, or its file",
-		Args: checkArgs(cobra.RangeArgs(2, 4)), // a line of ssh-keygen has three words
+		Args: checkArgs(cobra.RangeArgs(2, 4)), // an unquoted ssh public key takes up to three arguments
 	}
 
 	f := formatFlag(cmd)

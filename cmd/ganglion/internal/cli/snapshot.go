@@ -41,13 +41,13 @@ type snapshotSummary struct {
 	Era      uint64    `json:"era"`
 	Revision uint64    `json:"revision"`
 	Saved    time.Time `json:"saved"`
-	By       string    `json:"by"` // version of the agent that saved it
+	By       string    `json:"by"` // version of the agent that saved the snapshot
 	Apps     int       `json:"apps"`
 	Copies   int       `json:"copies"`
 	Hosts    int       `json:"hosts"`
 	Secrets  int       `json:"secrets,omitempty"`
-	Keys     bool      `json:"keys"`            // whether it holds the mesh's keys
-	Stale    bool      `json:"stale,omitempty"` // set only by save: no leader confirmed the state
+	Keys     bool      `json:"keys"`            // whether the snapshot holds the mesh's keys
+	Stale    bool      `json:"stale,omitempty"` // no leader confirmed the state; set only by ganglion snapshot save
 }
 
 func summariseSnapshot(file string, b topology.Backup) snapshotSummary {
@@ -118,7 +118,7 @@ func saveSnapshot(ctx context.Context, c *cli, path string, withoutKeys, asJSON 
 	}
 	line := summariseSnapshot(path, b)
 	if line.Stale = reads.Leaderless != nil; line.Stale {
-		c.printLeaderless(reads.Leaderless)
+		c.printNoLeaderWarning(reads.Leaderless)
 		fmt.Fprintln(c.errs, "The snapshot is saved without a leader. It can be restored, but lacks the observations for plan --from.")
 	}
 
@@ -188,7 +188,7 @@ func addMeshKeys(ctx context.Context, c *cli, b *topology.Backup) error {
 	}
 
 	if !hasSecrets {
-		keys.Keys.SecretKeys = nil // an earlier release can read a file without them
+		keys.Keys.SecretKeys = nil // omit the unused keys, so that an earlier release can read the file
 	}
 	b.State, err = b.State.WithKeys(keys.Keys)
 	return err
@@ -314,7 +314,7 @@ func printNotInSnapshot(c *cli, apps []topology.App, hasPackages bool) {
 				fmt.Fprintf(c.errs, "the data of %s was on %s and is not in the snapshot; %s\n", id, h.Host, next)
 			}
 		}
-		if run := a.Spec.Run; !hasPackages && (run.Image != "" || len(a.Spec.Sources()) > 0 || strings.HasPrefix(run.Artifact, "sha256:")) { // hosts fetch a URL by themselves
+		if run := a.Spec.Run; !hasPackages && (run.Image != "" || len(a.Spec.Sources()) > 0 || strings.HasPrefix(run.Artifact, "sha256:")) { // a package at a URL needs no warning, because hosts download it themselves
 			fmt.Fprintf(c.errs, "the package or image of %s is not in the snapshot; apply the app's file again\n", a.Spec.Name)
 		}
 	}

@@ -29,20 +29,20 @@ func (s *sourceFlags) addTo(cmd *cobra.Command) {
 	f.StringSliceVar(&p.Accept, "accept", nil, "run a Compose project without these keys that cannot be honoured: KEY,KEY or all")
 }
 
-// addForApply adds the flags of apply and plan.
-func (s *sourceFlags) addForApply(cmd *cobra.Command) {
+// addApplyFlags adds the flags of apply and plan.
+func (s *sourceFlags) addApplyFlags(cmd *cobra.Command) {
 	s.addTo(cmd)
 	f := cmd.Flags()
 	f.StringVar(&s.Set, "set", "", "name of the set that the declarations belong to; it also names a Compose project")
 	f.BoolVar(&s.Take, "take", false, "agree to replace declarations of another set, and to move them to this one")
 	f.StringSliceVar(&s.Pull, "pull", nil, "ask the registry only for the images of these services or apps: NAME,NAME; or always, missing or never for all")
-	s.addCopyData(cmd)
+	s.addCopyDataFlag(cmd)
 	f.BoolVar(&s.earlier, "earlier", false, "apps with the names of the Compose services are this project's, from an earlier release")
 	f.BoolVar(&s.anew, "new", false, "apps with the names of the Compose services are not this project's; run it beside them")
 	f.BoolVar(&s.convert, "convert", false, "give a Compose project of an earlier release its own network, files and secrets; names and volumes stay")
 }
 
-func (s *sourceFlags) addCopyData(cmd *cobra.Command) {
+func (s *sourceFlags) addCopyDataFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "move a Compose project in: copy its data directories, and its volumes and images from Docker or podman")
 }
 
@@ -85,8 +85,8 @@ func (s *sourceFlags) firstPath(operation string, words []string) (string, error
 	return paths[0], nil
 }
 
-// checkLive refuses the flags that a live program does not take.
-func (s *sourceFlags) checkLive(operation string) error {
+// checkLiveProgramFlags refuses the flags that a live program does not take.
+func (s *sourceFlags) checkLiveProgramFlags(operation string) error {
 	p := s.Project
 	if s.Take || p.CopyData || p.Name != "" || p.Form != "" || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept)+len(s.Pull) > 0 {
 		return usagef("%s: --live takes one PATH, and neither --take, --pull nor the flags of Compose projects", operation)

@@ -22,7 +22,7 @@ func (c *cli) ssh() *sshroot.Pool {
 	if tty, ok := c.in.(*os.File); ok && c.interactive {
 		c.sshPool.Ask = func(ctx context.Context, prompt string) (string, error) {
 			c.showProgress("")
-			typed, err := askHidden(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
+			typed, err := promptWithoutEcho(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
 				line, err := t.ReadPassword(prompt)
 				return []byte(line), err
 			})
@@ -50,14 +50,14 @@ func (c *cli) useSSHFlag(cmd *cobra.Command) error {
 	return nil
 }
 
-// sshHosts returns the mesh id of the login in use, and a function that lists the login's ssh destinations, except those
-// of the hosts in without. The function is nil unless ganglion add has recorded a destination in the login.
+// sshHosts returns the mesh id of the login in use, and a function that lists the login's ssh destinations, skipping the
+// hosts given as arguments. The function is nil unless ganglion add has recorded a destination in the login.
 func (c *cli) sshHosts(without ...string) (meshID string, dests func() []string) {
 	t, err := c.agentTarget()
 	if err != nil || c.agent != nil || t.Addr != "" || t.Login == nil || len(t.Login.SSH) == 0 {
 		return "", nil
 	}
-	if meshID, err = t.Login.MeshID(); err != nil { // the client reports it
+	if meshID, err = t.Login.MeshID(); err != nil { // the client reports this error when it connects
 		return "", nil
 	}
 	return meshID, func() []string { return t.Login.Destinations(without...) }

@@ -44,7 +44,7 @@ func statusCommand(c *cli) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
 			s, err := c.selectAppsMaybeLocal(cmd.Context(), "status", args[0], v.local)
-			if err = s.rejectCopy("status", args[0], err); err != nil {
+			if err = s.requireWholeApp("status", args[0], err); err != nil {
 				return err
 			}
 			v.app, v.project = s.app, s.project
@@ -111,7 +111,7 @@ func (v *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus)
 		return health.Find(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
 	}
 	if v.app+v.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
-		all, _ := v.cli.mesh().Apps(ctx) // the status is useful without the other apps
+		all, _ := v.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
 		list = append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
 			return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
 		}), list...)
@@ -162,11 +162,11 @@ func (v *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) 
 	if v.app == "" {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if st, _ := v.cli.mesh().Maintenance(ctx); st.Open() { // the status is useful without the maintenance
+		if st, _ := v.cli.mesh().Maintenance(ctx); st.Open() { // on error, print the status without the note on a reboot or upgrade
 			printMaintenance(v.cli, st)
 			troubles = slices.DeleteFunc(troubles, func(t health.Trouble) bool { return t.Kind == health.MaintenanceStopped })
 		}
-		printNotifies(v.cli, about)
+		printWebhookStatus(v.cli, about)
 	}
 
 	if v.app+v.project != "" {
@@ -232,7 +232,8 @@ func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 	}
 	v.cli.printTable(t)
 
-	// else the freeze is printed with the troubles
+	// The leader's status of the whole mesh already lists a freeze among its troubles, so print this note only in the other
+	// cases.
 	if frozen := frozenAppsNote(list); frozen != "" && (v.project != "" || !v.isFromLeader(list)) {
 		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, frozen))
 	}
@@ -393,14 +394,14 @@ func (v *statusCmd) printIfLeaderless(ctx context.Context, seen changeTracker) e
 		return nil
 	}
 	reads := v.cli.mesh().Stale()
-	if _, _ = reads.Peers(ctx); reads.Leaderless == nil { // the watch reports errors
+	if _, _ = reads.Peers(ctx); reads.Leaderless == nil { // this read only detects a missing leader; the watch that follows reports errors
 		return nil
 	}
 
 	list, _, err := reads.Apps(ctx, v.app)
 	if err == nil {
 		err = v.printUpdate(ctx, list, seen)
-		v.cli.printLeaderless(reads.Leaderless)
+		v.cli.printNoLeaderWarning(reads.Leaderless)
 	}
 	return err
 }

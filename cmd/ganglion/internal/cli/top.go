@@ -20,7 +20,7 @@ and r restarts it after a question. ? lists all keys.`,
 			if err := checkAgentInMesh(cmd.Context(), c.mesh()); err != nil {
 				return err
 			}
-			defer c.holdHostNotices()()
+			defer c.bufferFailoverNotices()()
 			return top.Run(cmd.Context(), c.mesh(), c.in, c.out)
 		},
 	}

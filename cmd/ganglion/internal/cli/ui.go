@@ -62,7 +62,7 @@ func checkAgentInMesh(ctx context.Context, mesh *client.Client) error {
 	defer mesh.Close()
 	ctx, cancel := context.WithTimeout(ctx, agentCheckTimeout)
 	defer cancel()
-	_, err := mesh.Local().Freeze(ctx) // a small answer that needs a mesh and no leader
+	_, err := mesh.Local().Freeze(ctx) // a cheap request that needs mesh membership but no leader
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("ask the agent: no answer within %s; it hangs, or its host is overloaded", agentCheckTimeout)
 	}

@@ -25,7 +25,8 @@ type sshTunnel struct {
 	socket string
 }
 
-// run opens the tunnel, and calls use with a client of the remote agent. The context of use is cancelled when ssh exits.
+// run opens the ssh tunnel, and passes a client of the remote agent to the callback. The callback's context is cancelled
+// when ssh exits.
 func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *client.Client) error) error {
 	if t.host == "" || strings.HasPrefix(t.host, "-") {
 		return usagef("ui: --host %q: want a destination of ssh, such as h1 or root@h1", t.host)
@@ -34,7 +35,7 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 		return usagef("ui: --socket %q: want an absolute path without a colon", t.socket)
 	}
 
-	dir, err := os.MkdirTemp("/tmp", "ganglion-ui-") // only this user may enter; TMPDIR may be too long for a socket
+	dir, err := os.MkdirTemp("/tmp", "ganglion-ui-") // a private directory in /tmp, because TMPDIR may be too long for a socket path
 	if err != nil {
 		return fmt.Errorf("ui: %w", err)
 	}
@@ -55,7 +56,7 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 		exit <- err
 	}()
 
-	err = t.useWhenOpen(tunnel, local, use)
+	err = t.awaitTunnelAndRun(tunnel, local, use)
 	broke := tunnel.Err() != nil
 	end()
 	switch why := <-exit; {
@@ -72,14 +73,14 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 func (t sshTunnel) sshCommand(ctx context.Context, local string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "ssh", "-N", "-o", "ControlPath=none", "-o", "ClearAllForwardings=no", "-o", "ServerAliveInterval=10",
 		"-L", local+":"+t.socket, "--", t.host)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // ssh then restores the terminal
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // SIGTERM lets ssh restore the terminal before it exits
 	cmd.WaitDelay = time.Second
 	return cmd
 }
 
-// useWhenOpen waits until ssh listens on the local socket, checks the agent, and calls use. The wait has no timeout,
+// awaitTunnelAndRun waits until ssh listens on the local socket, checks the agent, and runs the callback. The wait has no timeout,
 // because ssh may be asking for a password.
-func (t sshTunnel) useWhenOpen(ctx context.Context, local string, use func(context.Context, *client.Client) error) error {
+func (t sshTunnel) awaitTunnelAndRun(ctx context.Context, local string, use func(context.Context, *client.Client) error) error {
 	for !isListening(local) {
 		if !sleep.For(ctx, 20*time.Millisecond) {
 			return ctx.Err()

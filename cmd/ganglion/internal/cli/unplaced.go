@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// unplacedLines returns one status line for each app that has unplaced copies.
-func (c *cli) unplacedLines(ctx context.Context, list []topology.AppStatus) (lines []string) {
+// describeUnplacedCopies returns one status line for each app that has unplaced copies.
+func (c *cli) describeUnplacedCopies(ctx context.Context, list []topology.AppStatus) (lines []string) {
 	var hosts []api.Host
 	for _, st := range list {
 		if len(statustext.Unplaced(st)) == 0 {
@@ -50,8 +50,8 @@ func copiesStoppedByDrain(ctx context.Context, c *cli, host string) (stops []top
 	return stops, needsConsent
 }
 
-// stoppedCopiesText lists the copies that have no other host in a drain. when says for how long they are down; it is empty
-// if they keep running.
+// stoppedCopiesText lists the copies that no other host can take in a drain. Its second argument is a phrase for how long
+// they are down, or "" if they keep running.
 func stoppedCopiesText(stops []topology.Down, when string) string {
 	if when != "" {
 		when = " and is down " + when

@@ -12,7 +12,7 @@ func withVarFlags(c *cli, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringArrayVar(&words, "var", nil, "set a variable of HCL or of a Go program: `NAME=VALUE`; may be repeated")
 	cmd.Flags().StringArrayVar(&files, "var-file", nil, "read variables from `FILE`, with lines such as env = \"staging\"; may be repeated")
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) (err error) {
-		switch live, _ := cmd.Flags().GetBool("live"); { // not every command has the flag
+		switch live, _ := cmd.Flags().GetBool("live"); { // ignore the error: not every command has --live
 		case len(files)+len(words) == 0:
 			return nil
 		case live:

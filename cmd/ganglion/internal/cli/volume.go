@@ -38,7 +38,7 @@ func listVolumesCommand(c *cli) *cobra.Command {
 			all, keptErr := c.mesh().Kept(cmd.Context())
 			for _, k := range all {
 				if name == "" || k.Copy.App == name || slices.ContainsFunc(apps, func(st topology.AppStatus) bool { return st.App == k.Copy.App }) {
-					kept, err = append(kept, k), nil // the app may be deleted
+					kept, err = append(kept, k), nil // clear the not-found error: a deleted app can still have kept data
 				}
 			}
 			if onlyKept {
@@ -77,7 +77,7 @@ func statusOfSelection(ctx context.Context, c *cli, name string) (apps []topolog
 	var s selection
 	if name != "" {
 		s, err = c.selectApps(ctx, "volume list", name)
-		if err = s.rejectCopy("volume list", name, err); err != nil {
+		if err = s.requireWholeApp("volume list", name, err); err != nil {
 			return nil, err
 		}
 	}

@@ -31,12 +31,12 @@ func printKeptData(c *cli, list []topology.KeptData, now time.Time) {
 		if !k.Until.IsZero() {
 			until = k.Until.Format(time.DateOnly)
 		}
-		t.addRow(k.ID, of, k.Host, keptSize(k), written, orDash(string(k.Relation)), until)
+		t.addRow(k.ID, of, k.Host, keptDataSizeText(k), written, orDash(string(k.Relation)), until)
 	}
 	c.printTable(t)
 }
 
-func keptSize(k topology.KeptData) string {
+func keptDataSizeText(k topology.KeptData) string {
 	return appDataSizeText(topology.AppData{Bytes: k.Bytes, More: k.More})
 }
 
@@ -102,7 +102,7 @@ func clearKeptCommand(c *cli) *cobra.Command {
 			if failed := c.mesh().DeleteKept(cmd.Context(), k.ID); failed != nil {
 				err = errors.Join(err, failed)
 			} else {
-				fmt.Fprintf(c.out, "%s: deleted %s of %s on %s\n", k.ID, keptSize(k), k.Copy, k.Host)
+				fmt.Fprintf(c.out, "%s: deleted %s of %s on %s\n", k.ID, keptDataSizeText(k), k.Copy, k.Host)
 			}
 		}
 		return err

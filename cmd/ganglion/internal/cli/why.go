@@ -41,7 +41,7 @@ and among those the most recent first.`,
 			return err
 		}
 		if s.project != "" {
-			return whyProject(cmd.Context(), c, s.project, f)
+			return explainProjectStatus(cmd.Context(), c, s.project, f)
 		}
 		return printWhy(cmd.Context(), c, s.target, f)
 	}
@@ -84,19 +84,19 @@ func printWhy(ctx context.Context, c *cli, t target, f *outputFormat) error {
 	}
 	for i, e := range answer.Events {
 		if i > 0 && t.copy == "" && e.Time.Before(answer.Events[i-1].Time) {
-			fmt.Fprintln(c.out) // another chain of causes, which began earlier
+			fmt.Fprintln(c.out) // a blank line separates another chain of causes, which began earlier
 		}
-		if _, err := fmt.Fprintln(c.out, whyLine(c, e, f.isWide())); err != nil {
+		if _, err := fmt.Fprintln(c.out, eventLineForTerminal(c, e, f.isWide())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// whyLine formats an event to fit the terminal. If the event is too long for one line, its reason, or else its data, goes
+// eventLineForTerminal formats an event to fit the terminal. If the event is too long for one line, its reason, or else its data, goes
 // on a second line, truncated to the width.
-func whyLine(c *cli, e events.Event, wide bool) string {
-	plain := cli{env: c.env} // has no terminal, so that no colour codes count toward the width
+func eventLineForTerminal(c *cli, e events.Event, wide bool) string {
+	plain := cli{env: c.env} // a cli without a terminal, so that no colour codes count toward the width
 	if wide || !c.outIsTerminal || c.terminalWidth() <= 0 || utf8.RuneCountInString(eventLine(&plain, e, false)) <= c.terminalWidth() {
 		return eventLine(c, e, wide)
 	}
@@ -105,7 +105,7 @@ func whyLine(c *cli, e events.Event, wide bool) string {
 	_ = json.Unmarshal(e.Data, &cause) // invalid data has no reason
 	text := eventDataText(e.Data)
 	if reason := cmp.Or(cause.Reason, cause.Error); reason != "" {
-		text = strconv.Quote(textfile.OneLine(reason)) // it may hold output of the copy
+		text = strconv.Quote(textfile.OneLine(reason)) // quote the reason, which may contain output of the copy
 	}
 	e.Data = nil
 	return truncate(eventLine(&plain, e, false), c.terminalWidth()) + "\n  " + truncate(text, c.terminalWidth()-2)
