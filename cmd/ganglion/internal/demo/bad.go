@@ -17,8 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// breakVariable, set in its environment, makes a copy of the demo's app end at
-// once with an error.
+// breakVariable is the environment variable that makes a copy of the demo's app exit at once with an error.
 const breakVariable = "DEMO_BREAK"
 
 // brokenApp returns a version of the demo's app that exits at once. Its update tries one canary copy first.
@@ -79,7 +78,7 @@ func (d *demo) badVersionStep(ctx context.Context) error {
 	case seen.minAnswering < before.Want:
 		return h.wrapError(fmt.Errorf("only %d of %d copies answered at the worst moment", seen.minAnswering, before.Want))
 	}
-	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkReadyIn(after)); err != nil {
+	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkListedAsReady(after)); err != nil {
 		return err
 	}
 	d.narrator.printObservation(0, "%d of %d copies answered each of the %d times they were asked meanwhile; none was touched", seen.minAnswering, before.Want, seen.probes)

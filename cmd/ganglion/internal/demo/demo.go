@@ -42,7 +42,7 @@ type demo struct {
 
 	usedPorts map[int]bool    // ports that copies were given
 	cgroups   map[string]bool // cgroups that copies ran in
-	live      bool            // the live program is declared
+	live      bool            // true once the demo has applied its live program
 }
 
 // run runs the steps in order, and always cleans up.
@@ -105,12 +105,12 @@ func (d *demo) runSteps(ctx context.Context) error {
 	}{
 		{"Three hosts become a mesh", d.joinStep},
 		{"Two apps are declared: web and store, with three copies each", d.applyStep},
-		{"web finds store", demoStore{d}.serviceStep},
+		{"web finds store", storeAppSteps{d}.serviceStep},
 		{"A copy is killed", d.killCopyStep},
 		{"The leader's agent is killed", d.killLeaderStep},
 		{"A whole host is lost: its agent and all its copies", d.killHostStep},
 		{"A bad version is shipped", d.badVersionStep},
-		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.liveStep(ctx, livePath, noLive) }},
+		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.liveProgramStep(ctx, livePath, noLive) }},
 		{"A rule heals a copy on a host that has no leader", d.leaderlessReflexStep},
 	} {
 		d.narrator.beginStep(s.title)

@@ -42,7 +42,7 @@ func TestKillProcessesFindsEscapees(t *testing.T) {
 	// During an exec, /proc shows no environment: wait until both have done their last one.
 	starting := func(pid int) bool {
 		argv, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
-		return !strings.HasPrefix(string(argv), "sleep\x00") || !belongsTo(pid, dir)
+		return !strings.HasPrefix(string(argv), "sleep\x00") || !processBelongsToDir(pid, dir)
 	}
 	waittest.Until(t, "the copy and its child are found", func() bool { return len(slices.DeleteFunc(ProcessesBelow(dir), starting)) >= 2 })
 	found := ProcessesBelow(dir)
@@ -125,17 +125,17 @@ func TestDemoChecksFailOnFalseConditions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.checkReadyIn(st); err != nil {
+	if err := p.checkListedAsReady(st); err != nil {
 		t.Errorf("unchanged: %v", err)
 	}
 	other := me
 	other.Pid++
-	if p.checkReadyIn(topology.AppStatus{Copies: []topology.CopyStatus{other}}) == nil {
+	if p.checkListedAsReady(topology.AppStatus{Copies: []topology.CopyStatus{other}}) == nil {
 		t.Error("another pid was taken for the same")
 	}
 	moved := me
 	moved.Host = "h2"
-	if p.checkReadyIn(topology.AppStatus{Copies: []topology.CopyStatus{moved}}) == nil {
+	if p.checkListedAsReady(topology.AppStatus{Copies: []topology.CopyStatus{moved}}) == nil {
 		t.Error("another host was taken for the same")
 	}
 	if err := p.checkStillRunning(t.Context()); err == nil || !strings.Contains(err.Error(), "does not answer") {

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// liveName is the name that a live program is started with. This binary is the demo's live
-	// program, so that the demo needs no compiler.
+	// liveName is the argv[0] with which a live program is started. This binary doubles as the demo's live program, so that
+	// the demo needs no compiler.
 	liveName   = "ganglion-program"
 	liveSet    = "infra"
 	liveSource = "github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo/infra/program"
@@ -29,9 +29,9 @@ const (
 	jobsPerBatch = 500
 )
 
-// findLiveProgram returns the path of the demo's live program: this binary if it qualifies, or else the program's source
-// in the working directory. A binary does not qualify if go run linked it dynamically, or debug information makes it too
-// large. The source is built once here, so that no step waits for the compiler.
+// findLiveProgram returns the path of the demo's live program. That is this binary, unless go run linked it dynamically or
+// debug information makes it too large. The fallback is the program's source, found from the working directory. The source
+// is built once here, so that no step waits for the compiler.
 func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	try := func(path string) (string, error) {
 		program, err := client.New(client.Config{}).Live().Prepare(ctx, client.LiveDeclaration{Path: path})
@@ -53,8 +53,9 @@ func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	return try(strings.TrimSpace(string(dir)))
 }
 
-// liveStep applies infra.Declare, fills the queue, and counts the processes of the workers.
-func (d *demo) liveStep(ctx context.Context, path string, missing error) error {
+// liveProgramStep applies the live program infra.Declare, adds jobs to the queue app, and checks that the number of worker
+// processes follows.
+func (d *demo) liveProgramStep(ctx context.Context, path string, missing error) error {
 	if missing != nil {
 		d.narrator.printAction("This step is left out: %v", missing)
 		return nil
@@ -100,7 +101,7 @@ func (d *demo) liveStep(ctx context.Context, path string, missing error) error {
 		return err
 	}
 	d.narrator.printObservation(time.Since(begun), "%d jobs were added, and %d workers run", jobsPerBatch, jobsPerBatch/100)
-	return d.showWorkerReason(ctx, h)
+	return d.printWorkerScalingReason(ctx, h)
 }
 
 // awaitWorkers waits until the app worker has n copies, and the process of each exists.
@@ -122,8 +123,8 @@ func (d *demo) awaitWorkers(ctx context.Context, h *localHost, n int) error {
 	}
 }
 
-// showWorkerReason prints the reason for the last change of the app worker, as ganglion why reports it.
-func (d *demo) showWorkerReason(ctx context.Context, h *localHost) error {
+// printWorkerScalingReason prints the reason for the last change of the app worker, as ganglion why reports it.
+func (d *demo) printWorkerScalingReason(ctx context.Context, h *localHost) error {
 	for {
 		why, err := h.client.Why(ctx, "worker")
 		for _, e := range why.Events {

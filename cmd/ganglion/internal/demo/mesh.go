@@ -28,11 +28,11 @@ import (
 // process, with its own directory, ports and copies. All of it lives below one
 // directory, and Close leaves nothing of it.
 type Mesh struct {
-	Stream bool // turns nats_stream on; set it before Start
+	Stream bool // enables the agents' nats_stream setting; set it before Start
 
 	name  string
 	dir   string
-	bin   string // this binary, where every user may execute it
+	bin   string // path of a copy of this binary that every user may execute
 	hosts []*localHost
 }
 
@@ -75,8 +75,8 @@ func NewMesh(name string, n int) (*Mesh, error) {
 	return m, nil
 }
 
-// makeMeshDir creates the directory of a mesh in a place where the copies' users may run programs, and copies this binary
-// there. The binary that go run builds is in a private directory.
+// makeMeshDir creates the directory of a mesh in a place where the apps' Unix users may run programs, and copies this binary
+// there. Those users cannot reach the original if go run built it, in a private directory.
 func makeMeshDir(name string) (dir, bin string, err error) {
 	var why []error
 	for _, base := range []string{os.TempDir(), "/var/tmp", "/dev/shm"} {
@@ -183,7 +183,7 @@ func (m *Mesh) Dir() string { return m.dir }
 // Host holds the addresses and the client of one host of a Mesh.
 type Host struct {
 	Name, Socket   string
-	MeshPort, NATS int // on 127.0.0.1
+	MeshPort, NATS int // mesh port and NATS client port, both on 127.0.0.1
 	Client         *client.Client
 }
 
@@ -221,7 +221,8 @@ func (h *localHost) startAgent() error {
 
 	started, exited := make(chan error), make(chan struct{})
 	h.reaped.Go(func() {
-		// Pdeathsig fires when the forking thread exits, and running a live program can end an unlocked thread.
+		// Pin this goroutine to its thread: Pdeathsig kills the agent when the thread that forked it exits, and running a
+		// live program can terminate a thread that is not locked.
 		runtime.LockOSThread()
 		err := cmd.Start()
 		if started <- err; err == nil {
@@ -324,7 +325,7 @@ func (m *Mesh) Close() error {
 
 	var sessions []int
 	for _, h := range m.hosts {
-		found, err := copySessions(h.dataDir())
+		found, err := sessionIDsOfCopies(h.dataDir())
 		sessions, errs = append(sessions, found...), append(errs, err)
 	}
 	errs = append(errs, killProcesses(m.dir, sessions...))
@@ -334,5 +335,5 @@ func (m *Mesh) Close() error {
 		h.reaped.Wait()
 		errs = append(errs, secretfiles.RemoveAll(h.dataDir()), netns.Remove(netns.Config{Dir: netns.Dir(h.dataDir(), false)}))
 	}
-	return errors.Join(append(errs, artifact.RemoveStore(m.dir))...) // unpacked packages are read-only
+	return errors.Join(append(errs, artifact.RemoveStore(m.dir))...) // RemoveStore can also delete read-only unpacked packages
 }

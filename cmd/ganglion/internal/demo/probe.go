@@ -127,8 +127,8 @@ func (p processes) checkStillRunning(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// checkReadyIn checks that an app's status lists each of the processes as a ready copy with the same host and pid.
-func (p processes) checkReadyIn(st topology.AppStatus) error {
+// checkListedAsReady checks that an app's status lists each of the processes as a ready copy with the same host and pid.
+func (p processes) checkListedAsReady(st topology.AppStatus) error {
 	for _, one := range p {
 		found := false
 		for _, cp := range st.Copies {

@@ -21,11 +21,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// ProcessesBelow lists the processes that belong to a directory of a Mesh. It finds
-// copies and their children by STATE_DIR, and agents, forwarders and collectors by their data
-// directory. It skips processes that it cannot inspect.
+// ProcessesBelow returns the pids of the processes that keep their data below dir. It recognises copies and their children
+// by the environment variable STATE_DIR, and agents and their helper processes (forwarders, collectors) by the data
+// directory on the command line. It skips processes that it cannot inspect.
 func ProcessesBelow(dir string) []int {
-	return processesWhere(func(pid int) bool { return belongsTo(pid, dir) })
+	return processesWhere(func(pid int) bool { return processBelongsToDir(pid, dir) })
 }
 
 func processesWhere(picks func(pid int) bool) []int {
@@ -43,7 +43,7 @@ func processesWhere(picks func(pid int) bool) []int {
 	return out
 }
 
-func belongsTo(pid int, dir string) bool {
+func processBelongsToDir(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	env, err := program.ReadEnviron(pid)
 	if err == nil && bytes.Contains(append([]byte{0}, env...), []byte("\x00STATE_DIR="+dir+"/")) {
@@ -61,9 +61,9 @@ func belongsTo(pid int, dir string) bool {
 	return len(argv) > 1 && argv[1] == "agent" && i > 0 && i+1 < len(argv) && strings.HasPrefix(argv[i+1], dir+"/")
 }
 
-// copySessions returns the process session ids of the copies that a stopped agent has recorded. They are needed because a
+// sessionIDsOfCopies returns the process session ids of the copies that a stopped agent has recorded. They are needed because a
 // program such as nginx overwrites its environment, so that ProcessesBelow misses it.
-func copySessions(dataDir string) (sessions []int, err error) {
+func sessionIDsOfCopies(dataDir string) (sessions []int, err error) {
 	if info, _ := os.Stat(dataDir); info == nil || !info.IsDir() { // the agent has not started
 		return nil, nil
 	}
@@ -73,7 +73,7 @@ func copySessions(dataDir string) (sessions []int, err error) {
 	}
 	handles, err := d.Adopt(context.Background())
 	for _, h := range handles {
-		sessions = append(sessions, h.Instance().Pid) // it leads its session
+		sessions = append(sessions, h.Instance().Pid) // a copy is a session leader, so its pid is the session id
 	}
 	return sessions, errors.Join(err, d.Close())
 }
@@ -94,9 +94,9 @@ func killProcesses(dir string, sessions ...int) error {
 	deadline := time.Now().Add(5 * time.Second)
 
 	for {
-		pids := processesWhere(func(pid int) bool { return belongsTo(pid, dir) || isInSessions(pid, sessions) })
+		pids := processesWhere(func(pid int) bool { return processBelongsToDir(pid, dir) || isInSessions(pid, sessions) })
 		for _, pid := range pids {
-			if g := copyCgroupDir(pid); g != "" {
+			if g := cgroupDirOfCopy(pid); g != "" {
 				groups[g] = true
 			}
 			syscall.Kill(pid, syscall.SIGKILL) //nolint:errcheck // it may just have ended
@@ -124,8 +124,8 @@ func killProcesses(dir string, sessions ...int) error {
 // killed process leaves its cgroup long after it has released everything else.
 func isCgroupBusy(err error) bool { return errors.Is(err, syscall.EBUSY) }
 
-// copyCgroupDir returns the directory of the cgroup that a driver made for the copy with this pid, or "" if it made none.
-func copyCgroupDir(pid int) string {
+// cgroupDirOfCopy returns the directory of the cgroup that a driver made for the copy with this pid, or "" if it made none.
+func cgroupDirOfCopy(pid int) string {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
 	if err != nil {
 		return ""

@@ -25,8 +25,8 @@ const (
 	jamRuleName = "jammed"
 )
 
-// jamRule returns the reflex that restarts a copy of web when it logs jamLine.
-func jamRule() intent.Reflex {
+// restartWhenJammedRule returns the reflex that restarts a copy of web when it logs jamLine.
+func restartWhenJammedRule() intent.Reflex {
 	return intent.Reflex{Name: jamRuleName, Output: jamLine, When: "output.matches_1m > 0", Act: []intent.Action{{Op: "restart"}}}
 }
 
@@ -52,7 +52,7 @@ func (d *demo) leaderlessReflexStep(ctx context.Context) error {
 		return err
 	}
 	d.narrator.printObservation(time.Since(begun), "the agent of %s is killed too: %s is alone, and has no leader", other.name, alone.name)
-	if err := d.jamAndWatch(ctx, alone, copies[0].copy); err != nil {
+	if err := d.breakCopyAndAwaitRestart(ctx, alone, copies[0].copy); err != nil {
 		return alone.wrapError(err)
 	}
 
@@ -64,7 +64,7 @@ func (d *demo) leaderlessReflexStep(ctx context.Context) error {
 	return err
 }
 
-func (d *demo) jamAndWatch(ctx context.Context, h *localHost, victim topology.CopyStatus) error {
+func (d *demo) breakCopyAndAwaitRestart(ctx context.Context, h *localHost, victim topology.CopyStatus) error {
 	subscriber, err := nats.Connect(fmt.Sprint("nats://127.0.0.1:", h.ports.nats))
 	if err != nil {
 		return fmt.Errorf("connect to NATS: %w", err)

@@ -32,7 +32,7 @@ func (d *demo) demoApp(count int) intent.App {
 		Update: intent.Update{HealthyFor: intent.Second, Parallel: 3},
 		Stop:   intent.Stop{Grace: 2 * intent.Second, Delay: 100 * intent.Millisecond},
 
-		Reflexes: []intent.Reflex{jamRule()},
+		Reflexes: []intent.Reflex{restartWhenJammedRule()},
 	}
 }
 
@@ -99,7 +99,7 @@ func (d *demo) awaitSteady(ctx context.Context, h *localHost, change *applyChang
 // trackResources records the ports and cgroups of the copies, so that the cleanup can check that none is left.
 func (d *demo) trackResources(st topology.AppStatus) {
 	for _, cp := range st.Copies {
-		if g := copyCgroupDir(cp.Pid); g != "" {
+		if g := cgroupDirOfCopy(cp.Pid); g != "" {
 			d.cgroups[g], d.cgroups[filepath.Dir(g)] = true, true
 		}
 		for _, port := range cp.Ports {
@@ -111,7 +111,7 @@ func (d *demo) trackResources(st topology.AppStatus) {
 // applyStep declares the apps web and store, and waits until web is ready.
 func (d *demo) applyStep(ctx context.Context) error {
 	begun := time.Now()
-	change, took, err := d.applyApps(ctx, d.mesh.hosts[0], d.demoApp(3), demoStore{d}.app())
+	change, took, err := d.applyApps(ctx, d.mesh.hosts[0], d.demoApp(3), storeAppSteps{d}.app())
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (d *demo) applyStep(ctx context.Context) error {
 	}
 	d.narrator.printObservation(time.Since(begun), "three copies of web have passed their checks for 1 s, and answer")
 	d.narrator.printDetails(placementLines(st))
-	return demoStore{d}.trackResources(ctx, d.mesh.hosts[0])
+	return storeAppSteps{d}.trackResources(ctx, d.mesh.hosts[0])
 }
 
 // placementLines lists each copy with its host.
@@ -237,7 +237,7 @@ func (d *demo) restartKilledAgent(ctx context.Context, old *localHost, change *a
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkReadyIn(st)); err != nil {
+	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkListedAsReady(st)); err != nil {
 		return err
 	}
 	d.narrator.printObservation(time.Since(begun), "all four copies run and answer")
@@ -252,7 +252,7 @@ func (h *localHost) awaitAdoption(ctx context.Context, kept processes) error {
 		if err == nil {
 			err = errors.New("the agent reports no app")
 			if len(list) > 0 {
-				err = kept.checkReadyIn(list[0])
+				err = kept.checkListedAsReady(list[0])
 			}
 		}
 		if err == nil {
@@ -293,7 +293,7 @@ func (d *demo) killHostStep(ctx context.Context) error {
 		rest = append(rest, on...)
 	}
 
-	stopCalls := callStore(ctx, rest)
+	stopCalls := startCallingStoreApp(ctx, rest)
 	defer stopCalls()
 	begun := time.Now()
 	if err := errors.Join(lost.kill(), killProcesses(lost.dir)); err != nil {
@@ -308,12 +308,12 @@ func (d *demo) killHostStep(ctx context.Context) error {
 	d.narrator.printObservation(time.Since(begun), "what it ran runs elsewhere, and answers")
 	d.narrator.printDetails(placementLines(st))
 
-	if err := errors.Join(rest.checkStillRunning(ctx), rest.checkReadyIn(st)); err != nil {
+	if err := errors.Join(rest.checkStillRunning(ctx), rest.checkListedAsReady(st)); err != nil {
 		return err
 	}
 	d.narrator.printObservation(0, "the other copies were not touched")
 	d.narrator.printDetails(rest.pidLines())
-	return demoStore{d}.checkCalls(ctx, other, stopCalls())
+	return storeAppSteps{d}.checkCalls(ctx, other, stopCalls())
 }
 
 // busiestFollower returns the host with the most copies, apart from the leader.
@@ -362,7 +362,7 @@ func checkReadyElsewhere(ctx context.Context, st topology.AppStatus, lost string
 func (d *demo) deleteStep(ctx context.Context) error {
 	begun := time.Now()
 	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).isAlive)]
-	if err := (demoStore{d}).trackResources(ctx, h); err != nil {
+	if err := (storeAppSteps{d}).trackResources(ctx, h); err != nil {
 		return err
 	}
 

@@ -12,23 +12,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// store is the second app of the demo, which web calls by its service address.
+// store is the demo's second app. The app "web" calls it at its service address.
 const store intent.AppRef = "store"
 
-// storeVariable holds the address of store in the environment of web.
+// storeVariable is the environment variable that gives the app "web" the address of the app "store".
 const storeVariable = "STORE"
 
-// demoStore runs the parts of the demo that concern the app store.
-type demoStore struct{ demo *demo }
+// storeAppSteps runs the parts of the demo that concern the app store.
+type storeAppSteps struct{ demo *demo }
 
-func (s demoStore) app() intent.App {
+func (s storeAppSteps) app() intent.App {
 	app := s.demo.demoApp(len(s.demo.mesh.hosts))
 	app.Name, app.After, app.Run.Env = store.Name(), nil, nil
 	return app
 }
 
-// serviceStep has a copy of web call the service address of store until each copy of store has answered.
-func (s demoStore) serviceStep(ctx context.Context) error {
+// serviceStep makes a copy of the app "web" call the service address of the app "store", until every copy of "store" has
+// answered.
+func (s storeAppSteps) serviceStep(ctx context.Context) error {
 	d := s.demo
 	web, err := d.webStatus(ctx, d.mesh.hosts[0])
 	if err != nil {
@@ -48,17 +49,17 @@ func (s demoStore) serviceStep(ctx context.Context) error {
 	return nil
 }
 
-// storeCalls counts the calls of web to store while a host is lost.
-type storeCalls struct {
+// storeCallCounts counts the requests from the app "web" to the app "store" during the loss of a host.
+type storeCallCounts struct {
 	made, failed int
 	last         error
 }
 
-// callStore has the copies of web in callers call store, one call at a time, until the returned
-// function is called.
-func callStore(ctx context.Context, callers processes) (stop func() storeCalls) {
+// startCallingStoreApp makes the given copies of the app "web" take turns in calling the app "store", until the returned function is
+// called.
+func startCallingStoreApp(ctx context.Context, callers processes) (stop func() storeCallCounts) {
 	calling, cancel := context.WithCancel(ctx)
-	var calls storeCalls
+	var calls storeCallCounts
 	var loop sync.WaitGroup
 	loop.Go(func() {
 		for ; sleep.For(calling, 5*time.Millisecond); calls.made++ {
@@ -67,7 +68,7 @@ func callStore(ctx context.Context, callers processes) (stop func() storeCalls) 
 			}
 		}
 	})
-	return func() storeCalls {
+	return func() storeCallCounts {
 		cancel()
 		loop.Wait()
 		return calls
@@ -76,7 +77,7 @@ func callStore(ctx context.Context, callers processes) (stop func() storeCalls) 
 
 // checkCalls checks the calls to store during the loss of a host. It allows one failure: the call that the lost copy was
 // answering.
-func (s demoStore) checkCalls(ctx context.Context, h *localHost, calls storeCalls) error {
+func (s storeAppSteps) checkCalls(ctx context.Context, h *localHost, calls storeCallCounts) error {
 	if calls.failed > 1 {
 		return fmt.Errorf("%d of %d calls of web to store failed; the last: %w", calls.failed, calls.made, calls.last)
 	}
@@ -85,7 +86,7 @@ func (s demoStore) checkCalls(ctx context.Context, h *localHost, calls storeCall
 }
 
 // trackResources records the ports and cgroups of the copies of store for the check after the cleanup.
-func (s demoStore) trackResources(ctx context.Context, h *localHost) error {
+func (s storeAppSteps) trackResources(ctx context.Context, h *localHost) error {
 	st, err := h.client.Status(ctx, store.Name())
 	if err != nil {
 		return h.wrapError(err)

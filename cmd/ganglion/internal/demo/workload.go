@@ -81,7 +81,7 @@ func runWorkload() error {
 
 		switch r.URL.Path {
 		case storePath:
-			relayStore(w, r)
+			proxyToStoreApp(w, r)
 			return
 		case metricsPath:
 			fmt.Fprintln(w, "jobs_waiting", jobs.Load())
@@ -94,7 +94,7 @@ func runWorkload() error {
 	}))
 }
 
-func relayStore(w http.ResponseWriter, r *http.Request) {
+func proxyToStoreApp(w http.ResponseWriter, r *http.Request) {
 	reply, err := fetchReply(r.Context(), "http://"+os.Getenv(storeVariable)+"/healthz")
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
