@@ -20,19 +20,19 @@ import (
 
 // Config describes one run of ganglion add.
 type Config struct {
-	Hosts    []string      // each [NAME=]DESTINATION
-	Packages []string      // the paths of deb or rpm files; none: those in dist/
-	Timeout  time.Duration // the timeout of each wait
+	Hosts    []string      // the machines to add, each an ssh destination in the form [NAME=]DESTINATION
+	Packages []string      // paths of deb or rpm files to install from; if empty, the files in dist/
+	Timeout  time.Duration // time limit of each single wait, such as for the hosts to become healthy
 	SSH      *sshroot.Pool
 
-	// MeshID and Mesh identify the existing mesh to add to. Without them the first machine decides: the others join its
-	// mesh, which it creates under MeshName if it has none.
+	// MeshID and Mesh identify the existing mesh to add the machines to. If they are unset, the machines join the mesh of
+	// the first machine. If that machine is in no mesh, it creates one named MeshName.
 	MeshID   string
 	Mesh     *client.Client
 	MeshName string
 
-	// Joined is called once with the added hosts that accept operators, if there are any, even after another machine has
-	// failed. admin is a client with the rights of root.
+	// Joined is called once with the added hosts that operators can connect to (all but workers), even if adding a later
+	// machine has failed. It is not called if there are none. admin is a client with the rights of root.
 	Joined func(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error
 
 	// Progress replaces the progress line, and may be called from any goroutine. Done and Warn each print a line.
@@ -42,9 +42,9 @@ type Config struct {
 // adder holds the state of one run of ganglion add.
 type adder struct {
 	Config
-	agents map[string]*client.Client // by destination
+	agents map[string]*client.Client // API clients of the machines' agents, by ssh destination
 	mesh   plan.Mesh
-	admin  *client.Client // nil until the mesh exists
+	admin  *client.Client // client that may create join tokens; nil until the mesh exists
 	seeds  []string
 	watch  plan.Watch
 }
@@ -66,7 +66,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 	for i, s := range steps {
 		if err := a.runStep(ctx, s); err != nil {
-			why := textfile.Escaped(strings.ReplaceAll(err.Error(), "\n", "; ")) // a join has a line for each seed
+			why := textfile.Escaped(strings.ReplaceAll(err.Error(), "\n", "; ")) // the error of a failed join has one line for each seed address
 			return errors.Join(fmt.Errorf("add %s: %s; the same command goes on from here", s.Destination, why), a.reportJoined(ctx, steps[:i]))
 		}
 	}

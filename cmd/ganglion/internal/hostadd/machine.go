@@ -86,7 +86,7 @@ func (a *adder) setUpAgent(ctx context.Context, s plan.Step) error {
 		return nil
 	}
 	a.Progress(s.Name + ": starting the agent")
-	a.agent(s.Destination).Close() // its connections end with the agent
+	a.agent(s.Destination).Close() // drop the client's connections, which the agent's restart would break
 	if err := a.SSH.Run(ctx, s.Destination, sshroot.Script{Text: configureScript, Args: []string{plan.ConfigFile, s.Append}}); err != nil {
 		return fmt.Errorf("start the agent: %w", err)
 	}

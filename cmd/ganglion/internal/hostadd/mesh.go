@@ -88,7 +88,7 @@ func (a *adder) joinMesh(ctx context.Context, s plan.Step) error {
 	joined, err := a.agent(s.Destination).Join(ctx, api.JoinRequest{Seeds: a.seeds, Token: token.Token})
 	if err != nil {
 		_, _ = a.admin.RevokeToken(ctx, token.ID)      // if this fails, the token expires soon
-		if strings.Contains(err.Error(), "dial tcp") { // the agent's answer has no code for that
+		if strings.Contains(err.Error(), "dial tcp") { // match the text, because the API has no error code for a failed dial
 			err = fmt.Errorf("%w; open that TCP port to %s", err, s.Name)
 		}
 		return err
@@ -112,7 +112,7 @@ func (a *adder) reportJoined(ctx context.Context, done []plan.Step) error {
 			continue
 		}
 		h := credentials.SSHHost{Name: s.Name, Destination: s.Destination}
-		_, port, _ := net.SplitHostPort(listed[i].MeshAddr) // gossip may not know the host yet
+		_, port, _ := net.SplitHostPort(listed[i].MeshAddr) // the address is empty until gossip knows the host
 		if addr := net.JoinHostPort(sshroot.Hostname(ctx, s.Destination), cmp.Or(port, "7947")); credentials.CheckAddr(addr) == nil {
 			h.Addr = addr
 		}

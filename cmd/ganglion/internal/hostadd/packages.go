@@ -29,7 +29,7 @@ func findPackages(named []string) (all []plan.Package, err error) {
 		dirs = append(dirs, filepath.Join(self, "..", "..", "dist"))
 	}
 	for _, dir := range dirs {
-		files, _ := os.ReadDir(dir) // the plan names a missing package
+		files, _ := os.ReadDir(dir) // ignore the error: plan.Decide reports any package that is missing
 		for _, f := range files {
 			if ext := filepath.Ext(f.Name()); ext != ".deb" && ext != ".rpm" {
 				continue

@@ -16,19 +16,19 @@ import (
 // Machine holds the facts that an inspection has found at an ssh destination.
 type Machine struct {
 	Destination string
-	Wanted      string // the name that the user gave; may be empty
+	Wanted      string // the host name that the user asked for; may be empty
 
 	BootID   string
 	Hostname string
 	Systemd  bool
 	Format   string // the package format: deb, rpm, or empty for neither
-	Arch     string // as Go names it
+	Arch     string // CPU architecture as a GOARCH value, such as amd64
 	Restic   bool
-	// Current is set if a release that has the command "ganglion relay" is completely installed.
+	// Current is true if ganglion is completely installed, in a release new enough to have the command "ganglion relay".
 	Current  bool
-	Enrolled bool // its data_dir has an identity
+	Enrolled bool // the agent's data_dir already holds a host identity from some mesh
 	Config   Config
-	Agent    api.Version // zero if no current agent answers
+	Agent    api.Version // the agent's version info; zero if it does not answer or Current is false
 }
 
 // Mesh is the mesh that the machines are to join. The zero value means that the first machine creates one.
@@ -41,7 +41,7 @@ type Mesh struct {
 type Step struct {
 	Machine
 	Name    string
-	Install *Package // nil: the installed release stays
+	Install *Package // the deb or rpm to install; nil keeps the installed release
 	Append  string   // lines for agent.hcl
 	Restart bool
 	Join    bool // join the mesh, or create it
@@ -132,7 +132,8 @@ func (s Step) checkName(mesh Mesh, earlier []Step) error {
 		}
 	}
 
-	// A host that is still joining may be this machine, after an interrupted run. The leader compares the keys.
+	// A host that is still joining does not block the name: it may be this very machine, after an interrupted run. The
+	// leader detects a real conflict by comparing the hosts' keys.
 	taken := slices.ContainsFunc(mesh.Hosts, func(h api.Host) bool { return h.Name == s.Name && h.Status != "joining" })
 	switch {
 	case s.Wanted != "" && s.Wanted != s.Name:

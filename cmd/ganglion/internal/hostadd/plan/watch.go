@@ -26,7 +26,7 @@ type Watch struct {
 
 // Verdict is the result of one health check of the added hosts. All are healthy if Waits and Faults are empty.
 type Verdict struct {
-	Waits    string   // the reason to check again
+	Waits    string   // what is still pending, so that the caller should check again
 	Faults   []string // problems that will not resolve themselves, such as closed ports
 	Warnings []string
 }
