@@ -23,7 +23,7 @@ const proposeTimeout = 10 * time.Second
 // never be proposed. The error of ctx: the context ended first.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
 	cmd = n.State().Proposal(cmd)
-	if err := n.checkLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
+	if err := n.ensureFeatureLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
 
@@ -59,15 +59,15 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 	case errors.Is(err, ErrStopped), errors.Is(err, ErrUnknownOutcome):
 		return topology.Result{}, fmt.Errorf("apply: %w", err)
 	}
-	if refused, ok := n.asRefusal(err); ok {
+	if refused, ok := n.asDefiniteRejection(err); ok {
 		return topology.Result{}, refused
 	}
 	return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrUnknownOutcome, err)
 }
 
-// callRaft runs one blocking call into Raft, and stops waiting when ctx ends, because Raft's futures take no context. The
-// call itself ends soon after, when the leader loop or Raft stops. The caller may read variables that do sets only if
-// call returns nil.
+// callRaft runs do, a blocking call into Raft, and stops waiting when ctx ends, because Raft's futures take no context. An
+// abandoned call ends soon after, when the leader loop or Raft stops. The caller may read variables written by do only if
+// callRaft returns nil.
 func (n *Node) callRaft(ctx context.Context, do func(*raft.Raft) error) error {
 	if !n.calls.enter() {
 		return ErrStopped
@@ -86,7 +86,7 @@ func (n *Node) callRaft(ctx context.Context, do func(*raft.Raft) error) error {
 			n.diskWork.recordFailure()
 		}
 		ended()
-		n.calls.leave() // before the send, or the caller's next read would need a barrier
+		n.calls.leave() // leave first: an active call would make the caller's next Settle write a log entry
 		done <- err
 	}()
 

@@ -26,7 +26,7 @@ type barrierBatcher struct {
 	ended        bool
 	roundPending chan struct{}
 
-	lastPassed atomic.Pointer[logPosition] // the entry of the last successful round
+	lastPassed atomic.Pointer[logPosition] // log position of the last barrier entry that was committed
 }
 
 // logPosition identifies an entry of the log.
@@ -34,8 +34,8 @@ type logPosition struct{ term, index uint64 }
 
 type barrierRound struct {
 	done       chan struct{}
-	err        error // valid once done
-	needsEntry bool  // a caller needs a log entry
+	err        error // result of the round; valid once done is closed
+	needsEntry bool  // a caller of Barrier has joined, so the round must commit a log entry
 }
 
 func newBarrier() *barrierBatcher { return &barrierBatcher{roundPending: make(chan struct{}, 1)} }
@@ -44,7 +44,7 @@ func (b *barrierBatcher) joinNextRound(write bool) *barrierRound {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ended {
-		return endedRound()
+		return stoppedBarrierRound()
 	}
 	if b.next == nil {
 		b.next = &barrierRound{done: make(chan struct{})}
@@ -69,13 +69,13 @@ func (b *barrierBatcher) takeNextRound() *barrierRound {
 // commits an entry in the leader's own term, which a deposed leader cannot do. Calls within a few milliseconds share
 // one entry. Readers should call Settle, which avoids the disk write. The error is *NotLeaderError, ErrStopped, that of
 // ctx, or a timeout.
-func (n *Node) Barrier(ctx context.Context) error { return n.awaitRound(ctx, true) }
+func (n *Node) Barrier(ctx context.Context) error { return n.awaitBarrierRound(ctx, true) }
 
 // Settle gives the same guarantee and errors as Barrier. It writes no log entry if this leader has already passed a
 // barrier in its term and has applied every proposal.
-func (n *Node) Settle(ctx context.Context) error { return n.awaitRound(ctx, false) }
+func (n *Node) Settle(ctx context.Context) error { return n.awaitBarrierRound(ctx, false) }
 
-func (n *Node) awaitRound(ctx context.Context, write bool) error {
+func (n *Node) awaitBarrierRound(ctx context.Context, write bool) error {
 	if n.raft.Load() == nil {
 		return fmt.Errorf("barrier: %w", ErrStopped)
 	}
@@ -124,7 +124,7 @@ func (b *barrierBatcher) shutDown() {
 	}
 }
 
-func endedRound() *barrierRound {
+func stoppedBarrierRound() *barrierRound {
 	r := &barrierRound{done: make(chan struct{}), err: fmt.Errorf("barrier: %w", ErrStopped)}
 	close(r.done)
 	return r
@@ -166,7 +166,7 @@ func (n *Node) runBarrierRound(ctx context.Context, write bool) error {
 	}
 
 	// A barrier changes nothing, so an unknown outcome can be reported as a plain failure.
-	switch refused, ok := n.asRefusal(err); {
+	switch refused, ok := n.asDefiniteRejection(err); {
 	case ok:
 		return refused
 	case errors.Is(err, raft.ErrLeadershipLost):

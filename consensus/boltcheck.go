@@ -13,12 +13,12 @@ import (
 
 // Parts of the file format of bbolt, which is fixed.
 const (
-	boltPageHeader   = 16 // id, flags, count, overflow
-	boltElement      = 16 // of a branch: pos, key size, page; of a leaf: flags, pos, key size, value size
+	boltPageHeader   = 16 // size in bytes of a page header: id, flags, count, overflow
+	boltElement      = 16 // bytes per element (branch: pos, key size, page; leaf: flags, pos, key size, value size)
 	boltBranch       = 0x01
 	boltLeaf         = 0x02
 	boltBucketFlag   = 0x01
-	boltBucketHeader = 16 // root page, sequence
+	boltBucketHeader = 16 // size in bytes of a bucket header: root page, sequence
 )
 
 var boltOrder = binary.NativeEndian
@@ -38,7 +38,7 @@ func checkBolt(path string) error {
 	}
 	defer f.Close()
 
-	return db.View(func(tx *bbolt.Tx) error { // reads the header alone, which has a checksum
+	return db.View(func(tx *bbolt.Tx) error { // View itself reads only the file's header, which a checksum protects
 		size := int64(db.Info().PageSize)
 		if st, err := f.Stat(); err != nil || st.Size() < tx.Size() {
 			return errors.Join(err, fmt.Errorf("the file ends before page %d", tx.Size()/size))
@@ -51,7 +51,7 @@ func checkBolt(path string) error {
 // boltChecker walks the pages of a bbolt file, and visits each page at most once.
 type boltChecker struct {
 	file     io.ReaderAt
-	pageSize int64 // of a page
+	pageSize int64 // size of one page in bytes
 	pages    uint64
 	seen     map[uint64]bool
 }

@@ -13,7 +13,8 @@ import (
 const (
 	// logAge is the minimum time that an entry stays in the log, unless Raft's own limits drop it earlier.
 	logAge = 6 * time.Hour
-	// idleEntries is the number of old no-op entries below which compacting the log is not worth a snapshot.
+	// idleEntries is how many old entries the log must hold before it is compacted, if none of them changed the state. Fewer
+	// are not worth a snapshot.
 	idleEntries = 256
 )
 

@@ -22,7 +22,7 @@ const (
 	trailingLogs      = 10240
 	commitTimeout     = 2500 * time.Millisecond
 	heartbeatInterval = 500 * time.Millisecond
-	logCacheEntries   = 16 // serves retries to followers; small, because an entry may be large
+	logCacheEntries   = 16 // log entries cached for resends to followers; few, because an entry may be large
 	ioTimeout         = 10 * time.Second
 	connectionsPooled = 3
 )
@@ -45,11 +45,11 @@ type Store interface {
 
 // Config configures a Node. Dir and Addr are required, and one of Streams and Transport.
 type Config struct {
-	Dir       string         // all files of this server; made if missing
+	Dir       string         // directory for all files of this server; created if missing
 	Addr      string         // host:port by which other servers reach this one
-	Streams   StreamLayer    // the way to other servers
+	Streams   StreamLayer    // accepts and dials the connections to other Raft servers
 	Transport raft.Transport // in place of Streams, in tests
-	Store     Store          // in place of a file, in tests
+	Store     Store          // replaces the log file on disk, in tests
 	Logger    *slog.Logger   // discards if nil
 
 	// HostID is embedded in the id of a new server; see HostOf. It may be empty.
@@ -78,7 +78,7 @@ type Config struct {
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
 	HeartbeatEvery time.Duration // how often an idle leader commits a test entry; default 10 min
 	StuckAfter     time.Duration // how long a test entry may take before Run fails; default 10 s
-	Stability      time.Duration // how long a server must be lost, or its replacement healthy; default 10 s
+	Stability      time.Duration // wait before a lost server is replaced or its replacement is trusted; default 10 s
 	LowSpace       int64         // bytes free below which this server gives leadership away; default 64 MiB, negative: never
 	Reserve        int64         // bytes held in a file that is deleted on a full disk; default 16 MiB, negative: none
 }
@@ -147,10 +147,10 @@ func (c *Config) raftConfig(id string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(id)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
-	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // long enough for delayed heartbeats; see delayHeartbeat
-	// Raft repeats its last append after CommitTimeout, needed or not. The default of 50 ms costs an
-	// idle leader more than all its other work. A follower that is behind does not wait for the
-	// repeat: watchLog commits an entry for it.
+	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // the leader's lease must outlast the pauses that delayHeartbeat adds
+	// Raft sends an append to each follower every CommitTimeout, even when idle. The default of 50 ms costs an idle leader
+	// more than all its other work. A longer timeout does not delay a lagging follower, because runCommitWatchdog commits an entry to
+	// trigger an append.
 	rc.CommitTimeout = commitTimeout
 	rc.TrailingLogs = trailingLogs
 	rc.ShutdownOnRemove = false

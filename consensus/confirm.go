@@ -10,10 +10,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Confirm returns nil if no leader of a term later than term was elected before the call. It writes nothing to disk: it
-// waits until a majority has answered a heartbeat sent after the call. Raft's own VerifyLeader is not enough, because
-// it also counts answers to older heartbeats, as after a pause of the process. Confirm returns the same errors as
-// Barrier.
+// Confirm verifies that this server still leads in the given term: nil means that no newer leader was elected before the
+// call. It writes nothing to disk, and waits until a majority has answered a heartbeat sent after the call. Raft's own
+// VerifyLeader is not enough, because it also counts answers to older heartbeats, as after a pause of the process. Confirm
+// returns the same errors as Barrier.
 func (n *Node) Confirm(ctx context.Context, term uint64) error {
 	r, l := n.raft.Load(), n.transport.Load()
 	if r == nil || l == nil {
@@ -35,7 +35,7 @@ func (n *Node) Confirm(ctx context.Context, term uint64) error {
 			return nil
 		}
 		for _, s := range ask {
-			go l.sendConfirmHeartbeat(s, term) // ends with its connection at the latest
+			go l.sendConfirmHeartbeat(s, term) // the goroutine exits at the latest when its connection is closed
 		}
 
 		select {
@@ -55,7 +55,7 @@ func (l *trackingTransport) sendConfirmHeartbeat(s raft.Server, term uint64) {
 	defer l.polls.recordHeartbeatDone(s.ID)
 	if !l.closed.Load() {
 		req := &raft.AppendEntriesRequest{RPCHeader: l.header(), Term: term}
-		_ = l.sendAppend(s.ID, s.Address, req, &raft.AppendEntriesResponse{}) // raft's next heartbeat counts too
+		_ = l.sendAppend(s.ID, s.Address, req, &raft.AppendEntriesResponse{}) // on failure, Raft's next regular heartbeat can still confirm the leadership
 	}
 }
 
@@ -67,7 +67,7 @@ func (l *trackingTransport) sendAppend(id raft.ServerID, to raft.ServerAddress, 
 	switch {
 	case err != nil:
 	case resp.Term > req.Term:
-		wakeup.Send(l.followerLags) // raft steps down only at the answer to an append
+		wakeup.Send(l.followerLags) // trigger an append: Raft ignores a newer term in the answer to a heartbeat
 	case resp.Success:
 		l.polls.recordConfirmation(id, req.Term, poll)
 	}
@@ -85,7 +85,7 @@ type leadershipPolls struct {
 }
 
 type polledFollower struct {
-	term, agreed uint64 // the follower accepted the leader of term after this poll was opened
+	term, agreed uint64 // Raft term and number of the latest poll that the follower has confirmed
 	asked        uint64 // the latest poll for which an extra heartbeat was sent
 	asking       bool   // an extra heartbeat is in flight; at most one per follower
 }

@@ -18,8 +18,8 @@ import (
 
 const (
 	diskTick              = 2 * time.Second
-	transferRetryInterval = 10 * time.Second // between attempts to give leadership away
-	minFreeBytes          = 1 << 20          // bytes
+	transferRetryInterval = 10 * time.Second // minimum time between two attempts to transfer leadership
+	minFreeBytes          = 1 << 20          // free space needed to restart a server that stopped on a full disk
 	pruneEvery            = time.Hour
 )
 
@@ -112,8 +112,8 @@ func (n *Node) watchDisk(ctx context.Context) {
 		}
 
 		st, now := n.Status(), time.Now()
-		marked = marked || n.writeMemberMarker(st)
-		if now.Sub(tried) >= transferRetryInterval && n.transferIfLow(ctx, st) {
+		marked = marked || n.ensureMembershipMarker(st)
+		if now.Sub(tried) >= transferRetryInterval && n.handOverIfDiskLow(ctx, st) {
 			tried = now
 		}
 		if now.Sub(pruned) >= pruneEvery {
@@ -131,15 +131,15 @@ func (n *Node) watchDisk(ctx context.Context) {
 	}
 }
 
-// transferIfLow transfers leadership if the disk is nearly full and another voter has free space. It reports whether it
+// handOverIfDiskLow transfers leadership if the disk is nearly full and another voter has free space. It reports whether it
 // tried.
-func (n *Node) transferIfLow(ctx context.Context, st Status) bool {
+func (n *Node) handOverIfDiskLow(ctx context.Context, st Status) bool {
 	successor, ok := n.voterWithSpace(st)
 	if !ok || !st.Leader || !n.disk.low.Load() {
 		return false
 	}
 	n.log.Warn("consensus: the disk is nearly full; giving leadership away", "dir", n.cfg.Dir, "to", successor.Addr)
-	if err := n.transferTo(ctx, successor.ID); err != nil {
+	if err := n.transferLeadershipTo(ctx, successor.ID); err != nil {
 		n.log.Warn("consensus: leadership was not given away", "error", err)
 	}
 	return true
@@ -157,9 +157,9 @@ func (n *Node) voterWithSpace(st Status) (successor Peer, ok bool) {
 	return Peer{}, false
 }
 
-// writeMemberMarker writes the marker that this host is part of a mesh, so that it never founds a second mesh with an
+// ensureMembershipMarker writes the marker that this host is part of a mesh, so that it never founds a second mesh with an
 // empty log. It reports whether the marker is in place.
-func (n *Node) writeMemberMarker(st Status) bool {
+func (n *Node) ensureMembershipMarker(st Status) bool {
 	if len(st.Peers) == 0 {
 		return false
 	}
@@ -167,7 +167,7 @@ func (n *Node) writeMemberMarker(st Status) bool {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err == nil
 	}
-	if err := writeMarker(n.cfg.Dir, n.id); err != nil {
+	if err := writeMembershipMarker(n.cfg.Dir, n.id); err != nil {
 		n.log.Warn("consensus: this host could not be marked as part of a mesh", "error", err)
 		return false
 	}

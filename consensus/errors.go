@@ -49,9 +49,9 @@ func (e *NotLeaderError) Error() string {
 	return "not the leader: ask " + e.Leader
 }
 
-// asRefusal maps a Raft error that definitely refuses a proposal to an error of this package. ok is false if the outcome
+// asDefiniteRejection maps a Raft error that definitely refuses a proposal to an error of this package. ok is false if the outcome
 // is unknown.
-func (n *Node) asRefusal(err error) (mapped error, ok bool) {
+func (n *Node) asDefiniteRejection(err error) (mapped error, ok bool) {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return &NotLeaderError{Leader: n.otherLeaderAddr()}, true

@@ -160,7 +160,7 @@ func TestUnknownEntryHalts(t *testing.T) {
 
 func TestHaltedMachineAppliesAndSnapshotsNothing(t *testing.T) {
 	halts := 0
-	f := &fsm{published: newPublishedState(), halt: func(error) { halts++ }}
+	f := &fsm{publishedState: newPublishedState(), halt: func(error) { halts++ }}
 	f.Apply(&raft.Log{Index: 1, Data: []byte("?")})
 	good := encoded(t, "k", "v")
 	if out := f.Apply(&raft.Log{Index: 2, Data: good}).(applyOutcome); !errors.Is(out.err, ErrHalted) {

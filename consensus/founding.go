@@ -6,9 +6,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Founded returns a state that has the mesh's CA and level; the caller must use nothing else in it. It returns State
-// once that has both. Founded exists because a server that restarts without a snapshot applies no entry until a leader
-// is elected, but needs the CA to take part in the election.
+// Founded returns a state in which only the mesh's CA and feature level may be relied on. Once the applied state has both,
+// that state is returned. A server that restarts without a snapshot needs Founded: it applies no entry until a leader is
+// elected, but needs the CA to take part in the election.
 func (n *Node) Founded() *topology.State {
 	if s := n.State(); s.MeshID() != "" && s.Level() >= n.founded.Level() {
 		return s
@@ -16,11 +16,11 @@ func (n *Node) Founded() *topology.State {
 	return n.founded
 }
 
-// readFoundingState builds a state from only those log entries that found the mesh or raise its level. It returns an
-// empty state if the log's beginning was compacted, because a snapshot then supplies these values.
+// readFoundingState replays only the log entries that create the mesh or raise its feature level. It returns an empty state
+// if the log's beginning was compacted, because a snapshot then supplies these values.
 func readFoundingState(store raft.LogStore) *topology.State {
 	state := topology.New()
-	first, _ := store.FirstIndex() // checkLog has read all of these
+	first, _ := store.FirstIndex() // errors are ignored, because checkLog has already read the log
 	last, _ := store.LastIndex()
 	for i := first; first == 1 && i <= last && (state.MeshID() == "" || state.Level() < topology.Level); i++ {
 		var l raft.Log

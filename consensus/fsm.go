@@ -14,25 +14,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 )
 
-// published holds the current state for readers. The state is immutable, and only the goroutine that applies entries
+// publishedState holds the current state for readers. The state is immutable, and only the goroutine that applies entries
 // replaces it.
-type published struct {
+type publishedState struct {
 	state     atomic.Pointer[topology.State]
-	index     atomic.Uint64 // of the last entry applied
+	index     atomic.Uint64 // index of the last log entry that was applied
 	confIndex atomic.Uint64 // index of the last Raft configuration applied from the log
 
 	mu              sync.Mutex
 	revisionChanged chan struct{} // closed and replaced when the revision moves
 }
 
-func newPublishedState() *published {
-	p := &published{revisionChanged: make(chan struct{})}
+func newPublishedState() *publishedState {
+	p := &publishedState{revisionChanged: make(chan struct{})}
 	p.state.Store(topology.New())
 	return p
 }
 
 // publish makes a state visible, and wakes waiters if its revision differs.
-func (p *published) publish(s *topology.State, index uint64) {
+func (p *publishedState) publish(s *topology.State, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := p.state.Load().Revision()
@@ -46,11 +46,13 @@ func (p *published) publish(s *topology.State, index uint64) {
 
 // lastChange returns the index of the last entry that changed the revision or the Raft configuration. It is at least 1,
 // because the first entry always does.
-func (p *published) lastChange() uint64 { return max(1, p.state.Load().Revision(), p.confIndex.Load()) }
+func (p *publishedState) lastChange() uint64 {
+	return max(1, p.state.Load().Revision(), p.confIndex.Load())
+}
 
 // changed returns a channel that is closed once the revision is, or may be,
 // above rev.
-func (p *published) changed(rev uint64) <-chan struct{} {
+func (p *publishedState) changed(rev uint64) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state.Load().Revision() > rev {
@@ -66,10 +68,10 @@ var _ raft.ConfigurationStore = (*fsm)(nil)
 // fsm adapts the pure topology to raft. Raft calls Apply, Snapshot and Restore
 // from one goroutine; Persist runs beside them on an immutable state.
 type fsm struct {
-	*published
-	release topology.Release // the commands that this server understands
+	*publishedState
+	release topology.Release // describes which commands this server's release understands
 	halt    func(error)      // notifies the node of a fatal error; must not block
-	halted  error            // set once: nothing is applied or snapshotted any more
+	halted  error            // the error that halted the state machine; once set, Apply and Snapshot fail
 
 	applying sync.Mutex // keeps dryRun and Apply from building on one state at the same time
 }
@@ -137,7 +139,7 @@ func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.confInd
 // Snapshot captures the state without copying it: it is immutable.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.halted != nil {
-		// Raft would label the snapshot with the index of entries that were not applied.
+		// A halted state machine has skipped entries, but Raft would label its snapshot as if it included them.
 		return nil, f.halted
 	}
 	return snapshot{f.state.Load()}, nil

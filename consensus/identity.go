@@ -27,7 +27,7 @@ const (
 	markerName          = "was-member"
 	reserveName         = "reserve"
 	wipedDirName        = "raft.wiped"
-	damagedLogPrefix    = "raft.damaged-" // and the time, in seconds
+	damagedLogPrefix    = "raft.damaged-" // directory name prefix; the Unix time in seconds follows
 	damagedLogRetention = 7 * 24 * time.Hour
 	maxDamagedLogs      = 3
 	dirMode             = 0o700
@@ -99,8 +99,8 @@ func newServerID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// readMarker returns the server id in the membership marker, or "" if this host was never part of a mesh.
-func readMarker(dir string) (string, error) {
+// readMembershipMarker returns the server id in the membership marker, or "" if this host was never part of a mesh.
+func readMembershipMarker(dir string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(dir, markerName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -111,7 +111,7 @@ func readMarker(dir string) (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-func writeMarker(dir, id string) error {
+func writeMembershipMarker(dir, id string) error {
 	if err := durable.Replace(filepath.Join(dir, markerName), []byte(id+"\n"), fileMode); err != nil {
 		return fmt.Errorf("write marker: %w", err)
 	}

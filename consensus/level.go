@@ -14,21 +14,23 @@ import (
 )
 
 const (
-	// levelStableFor is how long every server must have supported a higher level before the mesh level is raised
-	// although no command needs it. Until then, the servers can still be downgraded to the previous release.
+	// levelStableFor is how long all servers must have supported a higher feature level before the mesh moves to it
+	// automatically. Until then, the servers can still be downgraded to the previous release. A command that needs the
+	// higher level raises it sooner.
 	levelStableFor = 24 * time.Hour
-	// levelWait bounds how long a write waits until a new leader knows the levels of the
-	// others, and levelTick is how often it polls.
+	// levelWait is how long a write may wait for a new leader to learn the feature levels of the other servers. levelTick is
+	// the polling interval of that wait.
 	levelWait = 3 * time.Second
 	levelTick = 20 * time.Millisecond
-	// levelGossipDelay is how long gossip may take to tell the leader that a server was upgraded. A request is refused
-	// only if the servers' levels are still too low after that time, or were not read within levelGossipTimeout.
+	// levelGossipDelay is how long gossip may take to tell the leader that a server was upgraded. A request that needs a
+	// higher feature level is refused only if the servers still lack it after this delay, or if their levels were not read
+	// within levelGossipTimeout.
 	levelGossipDelay   = 2 * time.Second
 	levelGossipTimeout = 8 * time.Second
 )
 
-// levelTracker is the leader's record of the highest mesh level that all servers support.
-type levelTracker struct {
+// featureLevelTracker is the leader's record of the highest mesh level that all servers support.
+type featureLevelTracker struct {
 	mu         sync.Mutex
 	term       uint64 // the leader's term in which the record was made
 	common     uint   // highest level that every server understands
@@ -36,9 +38,9 @@ type levelTracker struct {
 	recordedAt time.Time
 }
 
-// record records the level that every server supports now. It reports whether that level has been stable for long enough
-// to raise the mesh to it.
-func (l *levelTracker) record(term uint64, all uint, now time.Time) bool {
+// record stores the highest feature level that all servers support now. It reports whether that level has been stable for
+// long enough to raise the mesh to it.
+func (l *featureLevelTracker) record(term uint64, all uint, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term || l.common != all {
@@ -48,9 +50,9 @@ func (l *levelTracker) record(term uint64, all uint, now time.Time) bool {
 	return now.Sub(l.since) >= levelStableFor
 }
 
-// levelInTerm returns the level that every server supports, and when the leader of term last recorded it. Both are zero
-// if that leader has not done so yet.
-func (l *levelTracker) levelInTerm(term uint64) (all uint, noted time.Time) {
+// levelInTerm returns the feature level that all servers support, and when it was last recorded. Both are zero if nothing
+// was recorded in the given Raft term.
+func (l *featureLevelTracker) levelInTerm(term uint64) (all uint, noted time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term {
@@ -59,18 +61,19 @@ func (l *levelTracker) levelInTerm(term uint64) (all uint, noted time.Time) {
 	return l.common, l.recordedAt
 }
 
-// CheckLevel returns an error for a command that some voter may not understand. If all voters now support the level
-// that the command needs, it raises the mesh level. Unlike Apply, it waits until gossip could have reported an upgrade
-// before it refuses, so the goroutine that calls Tend must not call it.
+// CheckLevel returns an error for a command that some voter may not understand. If the command needs a higher feature level
+// and all voters support it, CheckLevel raises the mesh to it. Unlike Apply, it refuses only after gossip has had time to
+// report an upgrade. That report arrives through Tend, so the goroutine that calls Tend must not call CheckLevel.
 func (n *Node) CheckLevel(ctx context.Context, cmd topology.Command) error {
 	if n.State().Level() >= n.machine.release.Level {
 		return nil
 	}
-	return n.checkLevel(ctx, n.State().Proposal(cmd), time.Now().Add(levelGossipDelay), levelGossipTimeout)
+	return n.ensureFeatureLevel(ctx, n.State().Proposal(cmd), time.Now().Add(levelGossipDelay), levelGossipTimeout)
 }
 
-// checkLevel implements CheckLevel. It passes after and limit on to awaitLevel.
-func (n *Node) checkLevel(ctx context.Context, cmd topology.Command, after time.Time, limit time.Duration) error {
+// ensureFeatureLevel raises the mesh's feature level if cmd needs that, or returns an error if some server does not support it.
+// Before it refuses, it waits up to limit for a record of the servers' levels that is newer than the time after.
+func (n *Node) ensureFeatureLevel(ctx context.Context, cmd topology.Command, after time.Time, limit time.Duration) error {
 	release := n.machine.release
 	err := release.Fits(cmd, n.State().Level())
 	var above *topology.AboveLevelError
@@ -79,28 +82,28 @@ func (n *Node) checkLevel(ctx context.Context, cmd topology.Command, after time.
 	}
 
 	needs := above.Needs
-	for needs < release.Level && release.Fits(cmd, needs) != nil { // the error names only the first feature
+	for needs < release.Level && release.Fits(cmd, needs) != nil { // the error names only the first missing feature; others may need a higher level
 		needs++
 	}
 
-	all, err := n.awaitLevel(ctx, needs, after, limit)
+	all, err := n.awaitFeatureLevel(ctx, needs, after, limit)
 	if err = cmp.Or(err, release.Fits(cmd, all)); err != nil {
 		return err
 	}
-	return n.raiseLevel(ctx, all)
+	return n.raiseFeatureLevel(ctx, all)
 }
 
-// UsableLevel returns the highest level that a command may need: the mesh level or, on the leader, the level that every
-// server supports. It waits like CheckLevel.
+// UsableLevel returns the highest feature level that a command may use: the mesh's current level or, on the leader, the
+// level that all servers support. Like CheckLevel, it gives gossip time to report an upgrade.
 func (n *Node) UsableLevel(ctx context.Context) uint {
-	level, _ := n.awaitLevel(ctx, n.machine.release.Level, time.Now().Add(levelGossipDelay), levelGossipTimeout)
+	level, _ := n.awaitFeatureLevel(ctx, n.machine.release.Level, time.Now().Add(levelGossipDelay), levelGossipTimeout)
 	return level
 }
 
-// awaitLevel waits until the usable level reaches needs, or Tend records the servers' levels at a time later than
-// after, or limit has passed. It then returns the usable level. If this server is not the leader, it returns the mesh
-// level and an error.
-func (n *Node) awaitLevel(ctx context.Context, needs uint, after time.Time, limit time.Duration) (uint, error) {
+// awaitFeatureLevel waits until the usable feature level is at least needs, and returns that level. It returns a lower level once
+// limit has passed, or once Tend has made a record of the servers' levels that is newer than the time after. If this server
+// is not the leader, it returns the mesh's current level and an error.
+func (n *Node) awaitFeatureLevel(ctx context.Context, needs uint, after time.Time, limit time.Duration) (uint, error) {
 	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	tick := time.NewTicker(levelTick)
@@ -127,8 +130,8 @@ func (n *Node) awaitLevel(ctx context.Context, needs uint, after time.Time, limi
 	}
 }
 
-// raiseLevel takes the mesh to a level that every server understands.
-func (n *Node) raiseLevel(ctx context.Context, level uint) error {
+// raiseFeatureLevel takes the mesh to a level that every server understands.
+func (n *Node) raiseFeatureLevel(ctx context.Context, level uint) error {
 	if _, err := n.Apply(ctx, topology.Command{SetLevel: &topology.SetLevel{Level: level}}); err != nil {
 		return fmt.Errorf("raise the level of the mesh to %d: %w", level, err)
 	}

@@ -63,7 +63,7 @@ func TestVotersOfTwoReleasesMix(t *testing.T) {
 
 // Voters can go back to the earlier release for one day, unless a new feature is used.
 func TestLevelRestsBeforeItRises(t *testing.T) {
-	var l levelTracker
+	var l featureLevelTracker
 	if _, noted := l.levelInTerm(1); !noted.IsZero() {
 		t.Error("a leader knows levels before it has looked")
 	}
@@ -99,7 +99,7 @@ func (r *rig) lead(name string) {
 		}
 		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second)
 		defer cancel()
-		return from.node.transferTo(ctx, to.ServerID()) == nil && r.leader().name == name
+		return from.node.transferLeadershipTo(ctx, to.ServerID()) == nil && r.leader().name == name
 	})
 }
 

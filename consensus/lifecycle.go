@@ -59,9 +59,9 @@ func (f *fatalError) get() error {
 // After a shutdown, Raft never answers the calls that it had accepted but not applied.
 type callTracker struct {
 	mu         sync.Mutex
-	phase      int // calls are admitted only when open
+	phase      int // callsFresh, callsOpen or callsClosed; only callsOpen admits calls
 	inProgress int
-	idle       chan struct{} // closed when n is zero
+	idle       chan struct{} // closed while no call is in progress
 }
 
 const (

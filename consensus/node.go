@@ -23,8 +23,8 @@ import (
 
 // Timeouts of an orderly shutdown.
 const (
-	drainTimeout    = 2 * time.Second  // for calls in progress
-	shutdownTimeout = 10 * time.Second // for raft's goroutines
+	drainTimeout    = 2 * time.Second  // how long shutdown waits for calls in progress
+	shutdownTimeout = 10 * time.Second // how long shutdown waits for Raft's goroutines to stop
 )
 
 // Node is one Raft server. Its methods may be called from any goroutine; those that need a
@@ -34,23 +34,23 @@ type Node struct {
 	id  string
 	log *slog.Logger
 
-	store         *guardedStore
+	store         *failStopStore
 	snaps         raft.SnapshotStore
 	machine       *fsm
 	progress      *followerTracker
 	barrier       *barrierBatcher
-	tending       *tendState
-	levels        levelTracker
+	tending       *voterReconcileState
+	levels        featureLevelTracker
 	timeoutScaler timeoutScaler
 	disk          *diskGuard
 	changes       *changeNotifier
 	calls         *callTracker
 	diskWork      diskWorkTracker
 
-	founded   *topology.State // see Founded
-	watermark watermark       // the value on disk; only keepWatermark uses it once the node runs
+	founded   *topology.State // the mesh's CA and feature level as read from the log at start; see Founded
+	watermark watermark       // log position saved in the watermark file; owned by saveWatermarkLoop during Run
 
-	raft          atomic.Pointer[raft.Raft]         // set while it runs
+	raft          atomic.Pointer[raft.Raft]         // nil unless the node is running
 	transport     atomic.Pointer[trackingTransport] // set while the node runs
 	advertiseAddr atomic.Pointer[string]            // host:port by which others reach this server
 	fatal         *fatalError
@@ -67,7 +67,7 @@ func New(cfg Config) (*Node, error) {
 		disk: newDiskGuard(cfg.Dir, cfg.LowSpace, cfg.Reserve),
 	}
 	n.advertiseAddr.Store(&cfg.Addr)
-	n.machine = &fsm{published: newPublishedState(), release: topology.ThisRelease(), halt: n.fatal.set}
+	n.machine = &fsm{publishedState: newPublishedState(), release: topology.ThisRelease(), halt: n.fatal.set}
 	if err := n.open(); err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (n *Node) SetAddr(addr string) {
 // Bootstrap founds a mesh with this server as its only voter. It fails on a host that was ever part of a mesh, even if
 // the host has lost its log since. It may be called before or during Run.
 func (n *Node) Bootstrap() error {
-	marker, err := readMarker(n.cfg.Dir)
+	marker, err := readMembershipMarker(n.cfg.Dir)
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
@@ -127,7 +127,7 @@ func (n *Node) Bootstrap() error {
 		return fmt.Errorf("bootstrap: %w", ErrBootstrapped)
 	}
 
-	if err := writeMarker(n.cfg.Dir, n.id); err != nil {
+	if err := writeMembershipMarker(n.cfg.Dir, n.id); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	first := raft.Configuration{Servers: []raft.Server{{
@@ -136,7 +136,7 @@ func (n *Node) Bootstrap() error {
 	if r := n.raft.Load(); r != nil {
 		err = r.BootstrapCluster(first).Error()
 	} else {
-		err = n.runGuarded(func() error {
+		err = n.runUntilStoreFailure(func() error {
 			return raft.BootstrapCluster(n.cfg.raftConfig(n.id), n.store, n.store, n.snaps, nil, first)
 		})
 	}
@@ -169,12 +169,13 @@ func (n *Node) undoBootstrap() error {
 	if term, err := n.store.GetUint64(keyTerm); err != nil || term != 1 {
 		return nil //nolint:nilerr // there is none, or raft will say what is wrong with it
 	}
-	return n.runGuarded(func() error { return n.store.SetUint64(keyTerm, 0) })
+	return n.runUntilStoreFailure(func() error { return n.store.SetUint64(keyTerm, 0) })
 }
 
-// runGuarded runs a function that may save one of Raft's durable values while Raft is not running. A failed save blocks
-// its goroutine (see guardedStore), so the function runs in a goroutine of its own, which is then ended.
-func (n *Node) runGuarded(do func() error) error {
+// runUntilStoreFailure runs do, which may write to Raft's stable store while Raft is not running. failStopStore blocks the calling
+// goroutine when such a write fails. runUntilStoreFailure therefore runs do in a separate goroutine, and terminates that goroutine
+// after a failure.
+func (n *Node) runUntilStoreFailure(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		defer close(done)
@@ -205,9 +206,9 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 	var wg sync.WaitGroup
 	wg.Go(func() { n.watchLeadership(loops, r) })
-	wg.Go(func() { n.watchLog(loops, l) })
+	wg.Go(func() { n.runCommitWatchdog(loops, l) })
 	wg.Go(func() { n.compactByAge(loops, r) })
-	for _, loop := range []func(context.Context){n.watchDisk, n.keepWatermark, n.serveBarriers} {
+	for _, loop := range []func(context.Context){n.watchDisk, n.saveWatermarkLoop, n.serveBarriers} {
 		wg.Go(func() { loop(loops) })
 	}
 
@@ -237,7 +238,7 @@ func (n *Node) start() (*raft.Raft, *trackingTransport, error) {
 	var r *raft.Raft
 	logs, err := raft.NewLogCache(logCacheEntries, n.store)
 	if err == nil {
-		err = n.runGuarded(func() (err error) {
+		err = n.runUntilStoreFailure(func() (err error) {
 			r, err = raft.NewRaft(n.cfg.raftConfig(n.id), n.machine, logs, n.store, n.snaps, l)
 			return err
 		})
@@ -263,7 +264,7 @@ func (n *Node) teardown(r *raft.Raft, l *trackingTransport, wg *sync.WaitGroup) 
 	n.raft.Store(nil)
 	future := r.Shutdown()
 	n.store.release()
-	if closeErr := l.Close(); closeErr != nil { // calls under way end, and raft with them
+	if closeErr := l.Close(); closeErr != nil { // closing aborts the RPCs in flight, which lets Raft stop
 		n.log.Debug("consensus: close connections", "error", closeErr)
 	}
 

@@ -147,7 +147,7 @@ func TestBootstrapCutShortCanBeRepeated(t *testing.T) {
 	for _, term := range []uint64{0, 1} { // the crash came right after the marker, or after the first term
 		dir := t.TempDir()
 		n := fileNode(t, dir)
-		if err := writeMarker(dir, n.ServerID()); err != nil {
+		if err := writeMembershipMarker(dir, n.ServerID()); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.store.SetUint64(keyTerm, term); err != nil {

@@ -81,7 +81,7 @@ func (n *Node) openServer() error {
 
 	n.id, n.snaps, n.founded = id, snaps, readFoundingState(store)
 	closed := make(chan struct{})
-	n.store = &guardedStore{Store: store, failed: n.fatal.set, closed: closed, release: sync.OnceFunc(func() { close(closed) })}
+	n.store = &failStopStore{Store: store, failed: n.fatal.set, closed: closed, release: sync.OnceFunc(func() { close(closed) })}
 	return nil
 }
 
@@ -110,7 +110,7 @@ func loadOrAssignServerID(store Store, snaps *snapshotStore, raftDir, hostID str
 	if id == idInFile {
 		return id, nil
 	}
-	return id, writeServerID(raftDir, id) // for people, and for releases that read it there
+	return id, writeServerID(raftDir, id) // keep a copy of the id in a file, for operators and for earlier releases
 }
 
 // chooseServerID returns the server id for a log that stores none. A log of an earlier release gets the id from the
@@ -195,7 +195,7 @@ func checkEntry(store Store, index uint64) error {
 		return err
 	}
 	if l.Type == raft.LogConfiguration {
-		raft.DecodeConfiguration(l.Data) // panics
+		raft.DecodeConfiguration(l.Data) // panics on damaged data; checkLog turns the panic into an error
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func (*panicking) Write([]byte) (int, error) { panic("poison") }
 
 // TestSnapshotThatPanicsIsAnError: raft then keeps its log and its state (S14).
 func TestSnapshotThatPanicsIsAnError(t *testing.T) {
-	f := &fsm{published: newPublishedState()}
+	f := &fsm{publishedState: newPublishedState()}
 	before := f.state.Load()
 	if err := f.Restore(io.NopCloser(&panicking{})); !errors.As(err, new(*panics.Error)) || f.state.Load() != before {
 		t.Errorf("restore: %v", err)

@@ -7,19 +7,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Slowed applies a new value of Config.Slowdown.
+// Slowed rescales Raft's timeouts. Call it when the factor that Config.Slowdown returns has changed.
 func (n *Node) Slowed() {
 	if r := n.raft.Load(); r != nil {
 		n.timeoutScaler.apply(r, &n.cfg)
 	}
 }
 
-// timeoutScaler multiplies Raft's timeouts by Config.Slowdown. A follower that lacks CPU time then does not depose a
-// leader that it merely hears late, and such a candidate waits long enough for its votes.
+// timeoutScaler multiplies Raft's timeouts by Config.Slowdown while this server lacks CPU time. As a follower, the server
+// then does not start an election just because it processes heartbeats late. As a candidate, it waits long enough for its
+// votes.
 //
-// The server that led last keeps the normal follower timeout. Raft derives the heartbeat interval from that timeout,
-// and the leader's lease cannot grow. Also, if that server steps down because it was late, it campaigns first, so that
-// the hosts keep their connections.
+// The current or most recent leader does not scale its follower timeout, for two reasons. First, Raft derives the heartbeat
+// interval from that timeout, and slower heartbeats would outlast the leader's lease, which is fixed. Second, a leader that
+// steps down because it was slow is then the first to campaign. If it wins again, the hosts keep their connections to it.
 type timeoutScaler struct {
 	mu      sync.Mutex
 	ledLast bool

@@ -12,16 +12,16 @@ import (
 type followerTracker struct {
 	mu    sync.Mutex
 	term  uint64
-	began time.Time // when the first answer of this term was awaited
+	began time.Time // when this leader began to track the current term
 	peers map[raft.ServerID]*followerProgress
 }
 
 type followerProgress struct {
-	match       uint64    // last entry known to be in its log
-	commit      uint64    // last entry that it is known to count as committed
-	lastAnswer  time.Time // when it last answered
-	steadySince time.Time // since when it has answered without a gap
-	term        uint64    // its own, as of its last answer to an append or a heartbeat
+	match       uint64    // index of the last entry known to be in the follower's log
+	commit      uint64    // highest commit index that the follower is known to have learned
+	lastAnswer  time.Time // when the follower last answered
+	steadySince time.Time // start of the follower's current run of answers without a long gap
+	term        uint64    // the follower's own Raft term, from its last answer to an append or a heartbeat
 }
 
 func newFollowerTracker() *followerTracker {
@@ -66,7 +66,7 @@ func (p *followerTracker) recordAnswer(id raft.ServerID, req *raft.AppendEntries
 	if !resp.Success {
 		return
 	}
-	match := req.PrevLogEntry // zero in heartbeats, which prove nothing of the log
+	match := req.PrevLogEntry // zero in a heartbeat, which says nothing about the follower's log
 	if n := len(req.Entries); n > 0 {
 		match = req.Entries[n-1].Index
 	}
@@ -110,15 +110,15 @@ func (f *followerProgress) recordContact() {
 
 // statusOf returns the replication status of one server. last is the index of the leader's last entry, and conf the
 // index of the current configuration.
-func (p *followerTracker) statusOf(id string, last, conf uint64) contact {
+func (p *followerTracker) statusOf(id string, last, conf uint64) replicationStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	f := p.peers[raft.ServerID(id)]
 	if f == nil || f.lastAnswer.IsZero() {
-		return contact{silence: now.Sub(p.began), lag: last}
+		return replicationStatus{silence: now.Sub(p.began), lag: last}
 	}
-	c := contact{silence: now.Sub(f.lastAnswer), synced: f.match >= conf}
+	c := replicationStatus{silence: now.Sub(f.lastAnswer), synced: f.match >= conf}
 	if last > f.match {
 		c.lag = last - f.match
 	}

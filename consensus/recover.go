@@ -29,10 +29,10 @@ func (n *Node) LogEnd() (term, index uint64, err error) {
 	return last.Term, index, nil
 }
 
-// Logged returns the state after all entries of the log. It includes entries that this server does
-// not know to be committed, because the lost voters may have acknowledged them.
+// Logged replays the whole local log and returns the resulting state, for a recovery after the quorum is lost. It includes
+// entries that this server does not know to be committed, because the lost voters may have acknowledged them.
 func (n *Node) Logged() (*topology.State, error) {
-	machine := &fsm{published: newPublishedState(), release: n.machine.release, halt: func(error) {}}
+	machine := &fsm{publishedState: newPublishedState(), release: n.machine.release, halt: func(error) {}}
 	snaps, err := n.snaps.List()
 	if err != nil {
 		return nil, fmt.Errorf("list snapshots: %w", err)
@@ -40,7 +40,7 @@ func (n *Node) Logged() (*topology.State, error) {
 
 	var from uint64
 	for _, meta := range snaps {
-		if _, content, err := n.snaps.Open(meta.ID); err == nil { // like raft, skip a damaged one
+		if _, content, err := n.snaps.Open(meta.ID); err == nil { // skip a damaged snapshot, as Raft does
 			if err := machine.Restore(content); err != nil {
 				return nil, err
 			}
@@ -66,11 +66,11 @@ func (n *Node) Logged() (*topology.State, error) {
 	return machine.state.Load(), nil
 }
 
-// Recover replaces the log of a stopped server with state, which comes from topology.State.Recovered. Afterwards the
-// server is the only voter, and its term is above term. The change is a single snapshot, so a crash leaves either the
-// old log or the new one.
+// Recover replaces the log of a stopped server with the given state, which comes from topology.State.Recovered. Afterwards
+// the server is the only voter, in a Raft term higher than the given one. The change is a single snapshot, so a crash leaves
+// either the old log or the new one.
 func (n *Node) Recover(state *topology.State, term uint64) error {
-	err := n.runGuarded(func() error {
+	err := n.runUntilStoreFailure(func() error {
 		own, err := n.store.GetUint64(keyTerm)
 		if err != nil && err.Error() != errNotFound {
 			return err

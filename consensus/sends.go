@@ -17,7 +17,7 @@ func transmissionTime(size int64) time.Duration {
 // inFlightSends tracks the data in flight to followers. The zero value is ready.
 type inFlightSends struct {
 	mu  sync.Mutex
-	due map[*time.Time]bool // when each should have arrived at the latest
+	due map[*time.Time]bool // for each send in flight, the time by which even the slowest link delivers it
 }
 
 // begin records that size bytes are being sent, until the function that it returns is
@@ -37,8 +37,9 @@ func (s *inFlightSends) begin(size int64) (end func()) {
 	}
 }
 
-// explainsDelay reports whether some data in flight is so large that it need not have arrived yet.
-func (s *inFlightSends) explainsDelay() bool {
+// mayStillBeInTransit reports whether a send in flight is large enough to still be in transit on a slow link, which would explain
+// a late commit.
+func (s *inFlightSends) mayStillBeInTransit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()

@@ -24,7 +24,7 @@ type snapshotStore struct {
 	dir string
 
 	mu      sync.Mutex
-	writing map[string]bool // ids of snapshots under way; there may be two
+	writing map[string]bool // ids of the snapshots that are being written; two may overlap
 }
 
 // openSnapshots opens the snapshots in raftDir, and removes those that an earlier run of

@@ -16,13 +16,13 @@ type Status struct {
 	LeaderID    string
 	LeaderAddr  string
 	Term        uint64
-	Index       uint64        // of the last command applied here
+	Index       uint64        // log index of the last command that this server has applied
 	LogEnd      uint64        // index of the last entry, committed or not
-	LastContact time.Duration // since the leader was heard; 0 on the leader, the longest duration if never
+	LastContact time.Duration // time since the last contact with a leader; 0 on the leader, MaxInt64 if never
 	Peers       []Peer
 	Removed     bool          // this server was removed from the configuration; stop it and call Wipe
 	LowSpace    bool          // the disk is nearly full
-	Writing     time.Duration // for how long the disk has not finished a write
+	Writing     time.Duration // how long log writes have been in progress without a pause; 0 if idle
 }
 
 // Peer is a Raft server in the current configuration.
@@ -31,11 +31,12 @@ type Peer struct {
 	Addr    string
 	Voter   bool
 	Leader  bool
-	Healthy bool // it answers; a follower knows this only of itself and of the leader
+	Healthy bool // the server is responsive; a follower knows this only of itself and the leader
 }
 
-// removedSilence is how long a server must hear from no leader before it believes a configuration that lacks it. A
-// server that is catching up reads old configurations from before it was added.
+// removedSilence is how long a server that is absent from the Raft configuration must hear from no leader before it
+// considers itself removed. Absence alone proves nothing: a new server that is catching up replays configurations from
+// before it was added.
 const removedSilence = 3 * time.Second
 
 // Status returns this server's local view of the quorum.
@@ -50,7 +51,7 @@ func (n *Node) Status() Status {
 	st.Leader, st.LeaderID, st.LeaderAddr = r.State() == raft.Leader, string(id), string(addr)
 	st.Term, st.LogEnd = r.CurrentTerm(), r.LastIndex()
 	if st.Leader {
-		st.LastContact, st.LeaderAddr = 0, n.addr() // raft names the address that it began with
+		st.LastContact, st.LeaderAddr = 0, n.addr() // Raft would report this server's address at startup, which may have changed
 	} else if last := r.LastContact(); !last.IsZero() {
 		st.LastContact = time.Since(last)
 	}

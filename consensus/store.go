@@ -53,24 +53,24 @@ func openError(path string, err error) error {
 	return fmt.Errorf("log %s %w: %w", path, errDamaged, err)
 }
 
-// guardedStore wraps the log store, and fails all writes after the first failed one. After a failed flush the kernel
+// failStopStore wraps the log store, and fails all writes after the first failed one. After a failed flush the kernel
 // may have dropped the dirty pages, so a later flush that succeeds proves nothing.
 //
 // Raft panics when it cannot save one of its durable values. A library must not crash the process, so the calling
 // goroutine is blocked until the node is torn down, and then exits.
-type guardedStore struct {
+type failStopStore struct {
 	Store
-	failed  func(error)     // notifies the node; must not block
+	failed  func(error)     // reports a failure of the store to the node; must not block
 	closed  <-chan struct{} // closed by release, when the node is torn down
-	release func()          // ends the blocked goroutines
+	release func()          // makes the goroutines that are blocked after a failure exit
 
 	mu    sync.Mutex
 	err   error     // the first failure
 	busy  int       // writes in progress
-	since time.Time // when busy left zero
+	since time.Time // start of the current period with at least one write in progress
 }
 
-func (g *guardedStore) write(do func() error) error {
+func (g *failStopStore) write(do func() error) error {
 	g.mu.Lock()
 	if err := g.err; err != nil {
 		g.mu.Unlock()
@@ -100,7 +100,7 @@ func (g *guardedStore) write(do func() error) error {
 }
 
 // writeDuration returns for how long writes have been in progress without a pause.
-func (g *guardedStore) writeDuration() time.Duration {
+func (g *failStopStore) writeDuration() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.busy == 0 {
@@ -111,7 +111,7 @@ func (g *guardedStore) writeDuration() time.Duration {
 
 // writeValueOrExit writes one of Raft's durable values. On failure it never returns: it blocks until teardown, and then
 // exits the goroutine.
-func (g *guardedStore) writeValueOrExit(do func() error) error {
+func (g *failStopStore) writeValueOrExit(do func() error) error {
 	if g.write(do) == nil {
 		return nil
 	}
@@ -121,15 +121,15 @@ func (g *guardedStore) writeValueOrExit(do func() error) error {
 }
 
 // StoreLog appends an entry.
-func (g *guardedStore) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
+func (g *failStopStore) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs appends entries.
-func (g *guardedStore) StoreLogs(ls []*raft.Log) error {
+func (g *failStopStore) StoreLogs(ls []*raft.Log) error {
 	return g.write(func() error { return g.Store.StoreLogs(withChecksums(ls)) })
 }
 
 // GetLog reads an entry. For a damaged entry it reports a fatal error and never returns, because Raft would panic.
-func (g *guardedStore) GetLog(index uint64, l *raft.Log) error {
+func (g *failStopStore) GetLog(index uint64, l *raft.Log) error {
 	err := g.Store.GetLog(index, l)
 	if err == nil {
 		err = verifyAndStripChecksum(l)
@@ -144,16 +144,16 @@ func (g *guardedStore) GetLog(index uint64, l *raft.Log) error {
 }
 
 // DeleteRange drops entries.
-func (g *guardedStore) DeleteRange(min, max uint64) error {
+func (g *failStopStore) DeleteRange(min, max uint64) error {
 	return g.write(func() error { return g.Store.DeleteRange(min, max) })
 }
 
 // Set stores a value.
-func (g *guardedStore) Set(key, val []byte) error {
+func (g *failStopStore) Set(key, val []byte) error {
 	return g.writeValueOrExit(func() error { return g.Store.Set(key, val) })
 }
 
 // SetUint64 stores a number.
-func (g *guardedStore) SetUint64(key []byte, val uint64) error {
+func (g *failStopStore) SetUint64(key []byte, val uint64) error {
 	return g.writeValueOrExit(func() error { return g.Store.SetUint64(key, val) })
 }

@@ -6,10 +6,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Tail identifies the last command of a log; the zero value is that of a log without one.
+// Tail identifies the last command in a Raft log by its index and checksum. The zero value stands for a log without
+// commands.
 //
-// Raft compares logs by index and term. An only voter whose files were put back from a backup uses
-// both again for other entries, so its non-voters need this comparison of content.
+// Raft compares logs only by index and term. A sole voter that was restored from a backup reuses both for different entries,
+// so only the checksum reveals that a non-voter's log has diverged.
 type Tail struct {
 	Index uint64 `json:"index"`
 	Sum   []byte `json:"sum"`
@@ -31,8 +32,8 @@ func (n *Node) Tail() Tail {
 	return Tail{}
 }
 
-// Lacks reports whether t, the tail of another server's log, is an entry that this log never had. An entry that this
-// log has compacted does not count, because a snapshot then replaces the other log.
+// Lacks reports whether another server's log has diverged from this one: its last command, t, was never in this log. It
+// returns false if this log has compacted that index, because Raft then replaces the other log with a snapshot.
 func (n *Node) Lacks(t Tail) bool {
 	var l raft.Log
 	if _, end, err := n.LogEnd(); err == nil && t.Index > end {

@@ -11,22 +11,24 @@ import (
 )
 
 const (
-	stepTimeout    = 10 * time.Second // of one change of the configuration
+	stepTimeout    = 10 * time.Second // timeout of one change of the Raft configuration
 	catchUpTimeout = 500 * time.Millisecond
 	catchUpTick    = 5 * time.Millisecond
 )
 
-// tendState is the state that Tend keeps between its calls, within one term.
-type tendState struct {
-	mu       sync.Mutex // held for a whole Tend: one at a time
+// voterReconcileState is the state that Tend keeps between its calls, within one term.
+type voterReconcileState struct {
+	mu       sync.Mutex // serializes the calls of Tend
 	term     uint64
 	conf     uint64               // index of the configuration in the latest snapshot
-	unlisted map[string]time.Time // since when a server has had no candidate
-	step     Step                 // the step that is waiting for its Hold
-	since    time.Time            // when that step was first planned
+	unlisted map[string]time.Time // by server id: since when the server has been missing from Tend's candidates
+	step     Step                 // the planned step whose delay (Step.Hold) has yet to pass
+	since    time.Time            // when the delayed step was first planned
 }
 
-func newTendState() *tendState { return &tendState{unlisted: map[string]time.Time{}} }
+func newTendState() *voterReconcileState {
+	return &voterReconcileState{unlisted: map[string]time.Time{}}
+}
 
 // Tend takes at most one step towards the right number of healthy voters. Call it on the leader about once a second,
 // and again at once after a plan that is Done. On other servers it returns *NotLeaderError. The plan also names hosts
@@ -50,12 +52,12 @@ func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, err
 	}
 	plan := planVoters(input)
 	if len(candidates) == 0 {
-		return plan, nil // no hosts are enrolled yet, so the levels are unknown
+		return plan, nil // no hosts are enrolled yet, so the servers' feature levels are unknown
 	}
 	if stable := n.levels.record(r.CurrentTerm(), plan.Level, input.now); stable && plan.Level > input.level {
-		return plan, n.raiseLevel(ctx, plan.Level)
+		return plan, n.raiseFeatureLevel(ctx, plan.Level)
 	}
-	if plan.Step.Kind == StepNone || !n.tending.hasWaitedOutHold(plan.Step, input.now) {
+	if plan.Step.Kind == StepNone || !n.tending.hasStepDelayPassed(plan.Step, input.now) {
 		return plan, nil
 	}
 
@@ -76,8 +78,9 @@ func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, err
 	return plan, nil
 }
 
-// hasWaitedOutHold reports whether s has been the planned next step for at least s.Hold.
-func (t *tendState) hasWaitedOutHold(s Step, now time.Time) bool {
+// hasStepDelayPassed reports whether the step's delay has passed: s has been the planned next step, without interruption, for
+// at least s.Hold.
+func (t *voterReconcileState) hasStepDelayPassed(s Step, now time.Time) bool {
 	if s.Kind != t.step.Kind || !slices.Equal(s.Servers, t.step.Servers) {
 		t.step, t.since = s, now
 	}
@@ -86,7 +89,7 @@ func (t *tendState) hasWaitedOutHold(s Step, now time.Time) bool {
 
 // latestConfIndex returns the log index of the current configuration. Raft reports only configurations that it applies
 // from the log, so after a snapshot was installed the index comes from the snapshot.
-func (t *tendState) latestConfIndex(m *fsm) uint64 { return max(t.conf, m.confIndex.Load()) }
+func (t *voterReconcileState) latestConfIndex(m *fsm) uint64 { return max(t.conf, m.confIndex.Load()) }
 
 func configuredServers(r *raft.Raft) []server {
 	var out []server
@@ -117,12 +120,12 @@ func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, e
 		listed[c.ID] = true
 	}
 
-	input := policyInput{self: n.id, now: now, level: n.State().Level(), stability: n.cfg.Stability, servers: configuredServers(r), candidates: candidates, contacts: map[string]contact{}}
+	input := policyInput{self: n.id, now: now, level: n.State().Level(), stability: n.cfg.Stability, servers: configuredServers(r), candidates: candidates, contacts: map[string]replicationStatus{}}
 	members := map[string]bool{}
 	last, conf := r.LastIndex(), t.latestConfIndex(n.machine)
 	for _, s := range input.servers {
 		members[s.id] = true
-		c := contact{}
+		c := replicationStatus{}
 		if s.id != n.id {
 			c = n.progress.statusOf(s.id, last, conf)
 		}
@@ -144,7 +147,7 @@ func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, e
 // another one came first.
 func (n *Node) executeStep(ctx context.Context, s Step) error {
 	if s.Kind == StepTransfer {
-		return n.transferTo(ctx, s.Servers[0])
+		return n.transferLeadershipTo(ctx, s.Servers[0])
 	}
 	if s.Kind == StepRemove {
 		n.awaitCatchUp(ctx, s.Servers[0])
@@ -218,7 +221,7 @@ func (n *Node) changeConfiguration(ctx context.Context, kind StepKind, id raft.S
 		return nil
 	})
 	if err != nil {
-		if refused, ok := n.asRefusal(err); ok {
+		if refused, ok := n.asDefiniteRejection(err); ok {
 			return 0, refused
 		}
 		return 0, err

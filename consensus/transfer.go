@@ -10,13 +10,13 @@ import (
 
 // Transfer hands leadership to another voter, and returns when this server is no longer the leader.
 func (n *Node) Transfer(ctx context.Context) error {
-	return n.transferTo(ctx, "")
+	return n.transferLeadershipTo(ctx, "")
 }
 
-// transferTo hands leadership to the server id, or to any voter if id is empty. Raft refuses writes during a transfer,
+// transferLeadershipTo hands leadership to the server id, or to any voter if id is empty. Raft refuses writes during a transfer,
 // and cannot cancel a transfer to a server that hangs. So the transfer begins only after the successor has acknowledged
 // a new entry.
-func (n *Node) transferTo(ctx context.Context, id string) error {
+func (n *Node) transferLeadershipTo(ctx context.Context, id string) error {
 	successor, err := n.awaitSuccessor(ctx, raft.ServerID(id))
 	if err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)
@@ -30,7 +30,7 @@ func (n *Node) transferTo(ctx context.Context, id string) error {
 	if err == nil {
 		return nil
 	}
-	if refused, ok := n.asRefusal(err); ok {
+	if refused, ok := n.asDefiniteRejection(err); ok {
 		return refused
 	}
 	return fmt.Errorf("transfer leadership: %w", err)
@@ -88,7 +88,7 @@ func (n *Node) handOver() {
 // error. It bypasses Raft, whose loop may hang in a write. An election is always safe, because only a server with a
 // complete log can win.
 func (n *Node) triggerElection(r *raft.Raft, l *trackingTransport) {
-	l.closed.Store(true) // without heartbeats, the others elect even if the call fails
+	l.closed.Store(true) // stop heartbeats, so that the followers hold an election even if TimeoutNow fails
 	successor, ok := n.progress.mostUpToDateVoter(r.GetConfiguration().Configuration().Servers, r.CurrentTerm())
 	if !ok {
 		return

@@ -28,7 +28,7 @@ func TestDrainBesideAHungVoter(t *testing.T) {
 		for i, hung := range others {
 			resume := ports[addrOf(hung.name)].hang()
 			defer resume()
-			err := within(t, 5*time.Second, func(ctx context.Context) error { return leader.node.transferTo(ctx, hung.node.id) })
+			err := within(t, 5*time.Second, func(ctx context.Context) error { return leader.node.transferLeadershipTo(ctx, hung.node.id) })
 			if err == nil {
 				t.Errorf("leadership went to %s, which hangs", hung.name)
 			}

@@ -30,8 +30,8 @@ type trackingTransport struct {
 	route             func(raft.ServerID, raft.ServerAddress) raft.ServerAddress
 	progress          *followerTracker
 	heartbeatInterval time.Duration // the maximum interval between two messages to a follower
-	applied           *published
-	followerLags      chan struct{} // cap 1; signals that a follower needs an append: it is behind, or knows a later term
+	applied           *publishedState
+	followerLags      chan struct{} // signals that a follower lags or has a newer term, and needs an append; capacity 1
 	sends             inFlightSends
 	polls             *leadershipPolls
 	closed            atomic.Bool
@@ -50,7 +50,7 @@ type idCheckingTransport interface{ Identify(raft.ServerID) }
 func (n *Node) newTransport() (*trackingTransport, error) {
 	l := &trackingTransport{
 		id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, heartbeatInterval: n.cfg.heartbeatInterval(),
-		applied: n.machine.published, followerLags: make(chan struct{}, 1), polls: newLeadershipPolls(),
+		applied: n.machine.publishedState, followerLags: make(chan struct{}, 1), polls: newLeadershipPolls(),
 	}
 
 	if n.cfg.Transport != nil {
@@ -79,7 +79,7 @@ func (n *Node) newTransport() (*trackingTransport, error) {
 	return l, nil
 }
 
-// resolve prefers the address from Config.Resolve.
+// resolve returns the address that Config.Resolve knows for a server, or else addr.
 func (n *Node) resolve(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	if n.cfg.Resolve == nil {
 		return addr
@@ -122,7 +122,7 @@ func (l *trackingTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddr
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// AppendEntries replicates or heartbeats, and notes the answer.
+// AppendEntries sends log entries or a heartbeat to a follower, and records the follower's progress.
 func (l *trackingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if l.closed.Load() {
 		return raft.ErrTransportShutdown
@@ -238,7 +238,7 @@ type idCheckingStreams struct {
 type trackedConn struct {
 	net.Conn
 	owner    *idCheckingStreams
-	deadline time.Time // of the present call; zero: none
+	deadline time.Time // deadline of the current RPC; zero if it has none
 }
 
 // SetDeadline sets the deadline of a new call, which Write then extends.

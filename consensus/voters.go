@@ -12,22 +12,21 @@ import (
 
 // Thresholds of the voter policy, similar to those of Raft autopilots.
 const (
-	freshContact = 2 * time.Second // a server heard within this is in contact
-	caughtUpLag  = 250             // entries a server may trail and still be promoted
+	freshContact = 2 * time.Second // a server counts as responsive if it has answered within this time
+	caughtUpLag  = 250             // how many log entries a non-voter may lag behind and still be promoted
 )
 
 // Candidate is a host that may run a voter. The caller lists every enrolled host of the mesh exactly once, alive or
 // not. The number of hosts decides the number of voters, so the list must come from the committed state and not from
 // gossip.
 type Candidate struct {
-	ID    string    // of the host's server; empty while it runs none
+	ID    string    // id of the host's Raft server; empty if the host runs none
 	Addr  string    // mesh address of the server
 	Host  string    // unique name of the host
-	Alive bool      // by gossip
-	Since time.Time // since when Alive has had its value, on the caller's clock
-	// Leaving means that the host has asked to leave and is waiting. It no longer counts as a
-	// host. Its server is replaced or removed at once, without the delay that a silent host
-	// gets.
+	Alive bool      // gossip reports the host as alive
+	Since time.Time // when Alive last changed, by the caller's clock
+	// Leaving means that the host has asked to leave the mesh, and waits for that. It no longer counts toward the size of
+	// the mesh. Its Raft server is replaced or removed at once, without the delay that a silent host gets.
 	Leaving bool
 	// Drained means that the host is drained or cordoned. Its server keeps its vote, but does not lead if another
 	// server can.
@@ -35,8 +34,8 @@ type Candidate struct {
 	// Unreachable is the time since which this host and the others cannot reach each other's mesh ports, or zero. Such
 	// a host gets no server, and its vote moves to another host if possible.
 	Unreachable time.Time
-	// Level is the level that the host's agent understands, see topology.Level. A host that
-	// could not read the log gets no server.
+	// Level is the highest feature level that the host's agent supports; see topology.Level. A host below the mesh's level
+	// could not read the log, so it gets no Raft server.
 	Level uint
 	// LacksKeys means that the host has not yet fetched the keys of the secrets. It gets no vote
 	// before that, so the keys survive the replacement of all voters.
@@ -49,10 +48,10 @@ type StepKind string
 // The steps of the voter policy.
 const (
 	StepNone      StepKind = ""
-	StepAdd       StepKind = "add"       // as non-voter, to be caught up
-	StepPromote   StepKind = "promote"   // non-voter to voter: one, or two together
+	StepAdd       StepKind = "add"       // add a server as a non-voter, so that it can catch up
+	StepPromote   StepKind = "promote"   // turn one non-voter, or two together, into voters
 	StepDemote    StepKind = "demote"    // voter to non-voter
-	StepRemove    StepKind = "remove"    // out of the configuration
+	StepRemove    StepKind = "remove"    // remove a server from the Raft configuration
 	StepReaddress StepKind = "readdress" // the same server, at a new address
 	StepTransfer  StepKind = "transfer"  // leadership goes to another voter
 )
@@ -60,21 +59,21 @@ const (
 // Step is one change of the Raft configuration.
 type Step struct {
 	Kind    StepKind
-	Servers []string      // ids
-	Addrs   []string      // of Servers, for those kinds that set one
-	Why     string        // for the log and for users
+	Servers []string      // ids of the Raft servers that the step applies to
+	Addrs   []string      // the address of each entry in Servers; empty for a demotion or a removal
+	Why     string        // reason for the step, for the agent's log and for users
 	Hold    time.Duration // execute the step only after it has been planned for this long
 }
 
 // VoterPlan is the result of the voter policy: at most one step of the configuration, and
 // which hosts should start or stop a server.
 type VoterPlan struct {
-	Target int // number of voters for this number of hosts
+	Target int // desired number of voters for a mesh of this size
 	Voters int // voters now, dead ones included
 	Step   Step
 	Done   bool     // whether Tend executed Step
 	Start  []string // hosts that should start a server, to be added later
-	Stop   []string // hosts whose server is in no configuration and not needed
+	Stop   []string // hosts that should stop their Raft server, which is neither a member nor needed
 	Level  uint     // highest level that all servers understand
 }
 
@@ -84,31 +83,31 @@ type server struct {
 	voter    bool
 }
 
-// contact is the leader's view of another server, based on replication traffic.
-type contact struct {
-	silence  time.Duration // since its last answer, or since the term began
-	steady   time.Duration // for how long it has answered without a gap
-	unlisted time.Duration // for how long no candidate has had its id
-	lag      uint64        // entries it trails
-	synced   bool          // it holds the present configuration
+// replicationStatus is the leader's view of another server, based on replication traffic.
+type replicationStatus struct {
+	silence  time.Duration // time since the server's last answer, or since the term began
+	steady   time.Duration // how long the server has been answering without a gap
+	unlisted time.Duration // how long the server's id has belonged to no enrolled host
+	lag      uint64        // number of log entries by which the server is behind the leader
+	synced   bool          // the server has replicated the current Raft configuration
 }
 
 // policyInput is the input of the voter policy.
 type policyInput struct {
 	self       string
 	now        time.Time
-	stability  time.Duration // how long a state must last before a server is replaced
-	level      uint          // of the mesh
+	stability  time.Duration // Config.Stability: how long a failure must last before a server is replaced
+	level      uint          // the mesh's current feature level
 	servers    []server
 	candidates []Candidate
-	contacts   map[string]contact // by server id; self is not in it
+	contacts   map[string]replicationStatus // replication status of the other servers, by server id
 }
 
 // member is a server in the Raft configuration, with its replication status and its host.
 type member struct {
 	server
-	contact
-	candidate *Candidate // nil if no candidate has this id
+	replicationStatus
+	candidate *Candidate // the server's host; nil if no enrolled host has this server id
 	self      bool
 }
 
@@ -138,9 +137,9 @@ func (m member) unreachableFor(now time.Time, d time.Duration) bool {
 	return m.isUnreachable() && now.Sub(m.candidate.Unreachable) >= d
 }
 
-// isLost reports whether the server needs a replacement. That is so if its host is leaving, or if for the stability
-// period the host has been unenrolled, unreachable, or both dead in gossip and silent to the leader. Gossip never makes
-// the leader itself lost, because a sole voter cannot hand over until another server has a vote.
+// isLost reports whether the server needs a replacement. A server whose host is leaving is lost at once. Otherwise the host
+// must have been unenrolled, unreachable or dead for the stability period. Dead means both down in gossip and silent to the
+// leader. The leader itself never counts as dead, because a sole voter cannot hand over until another server has a vote.
 func (m member) isLost(now time.Time, stability time.Duration) bool {
 	if m.candidate == nil {
 		return m.unlisted >= stability
@@ -163,11 +162,11 @@ type voterPolicy struct {
 	policyInput
 	target           int
 	spare            int      // non-voters wanted in addition to the target
-	members          []member // by host and id
+	members          []member // all servers in the Raft configuration, sorted by host name and id
 	voters           int
 	healthy          int // voters that answer
-	votersNotLost    int // voters not lost
-	nonVotersNotLost int // non-voters not lost
+	votersNotLost    int // number of voters that need no replacement; see member.isLost
+	nonVotersNotLost int // number of non-voters that need no replacement; see member.isLost
 	leaving          int // voters whose hosts leave
 }
 
@@ -196,7 +195,7 @@ func newVoterPolicy(input policyInput) voterPolicy {
 	}
 
 	for _, s := range input.servers {
-		m := member{server: s, contact: input.contacts[s.id], candidate: byID[s.id], self: s.id == input.self}
+		m := member{server: s, replicationStatus: input.contacts[s.id], candidate: byID[s.id], self: s.id == input.self}
 		policy.members = append(policy.members, m)
 		policy.countMember(m)
 	}
@@ -255,7 +254,7 @@ func planVoters(input policyInput) VoterPlan {
 		return plan // an empty list means that no host is enrolled yet
 	}
 
-	plan.Level = policy.commonLevel()
+	plan.Level = policy.commonFeatureLevel()
 	for _, rule := range []func() Step{policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving, policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition} {
 		if plan.Step = rule(); plan.Step.Kind != StepNone {
 			break
@@ -265,9 +264,9 @@ func planVoters(input policyInput) VoterPlan {
 	return plan
 }
 
-// commonLevel returns the highest level that every server supports. Dead servers count, because they may return with
+// commonFeatureLevel returns the highest level that every server supports. Dead servers count, because they may return with
 // the same release.
-func (policy *voterPolicy) commonLevel() uint {
+func (policy *voterPolicy) commonFeatureLevel() uint {
 	least := uint(math.MaxUint)
 	for _, m := range policy.members {
 		if m.candidate == nil {
@@ -352,8 +351,8 @@ func (policy *voterPolicy) planRemoveLeaving() Step {
 	return Step{}
 }
 
-// planDemotion plans the demotion of a surplus voter. An even number of voters tolerates no more failures than the odd
-// number below it, so a lost voter is then always demoted.
+// planDemotion plans the demotion of a surplus voter. If the number of voters is even, it demotes a lost voter even below
+// the target, because one voter fewer tolerates just as many failures.
 func (policy *voterPolicy) planDemotion() Step {
 	if policy.voters <= policy.target && policy.voters%2 == 1 {
 		return Step{}
@@ -363,7 +362,7 @@ func (policy *voterPolicy) planDemotion() Step {
 	for _, pass := range []func(member) bool{
 		func(m member) bool { return lost(m) && !m.isResponsive() },
 		lost,
-		func(m member) bool { return !m.isResponsive() }, // costs no answering voter
+		func(m member) bool { return !m.isResponsive() }, // demoting a silent voter does not reduce the number of working votes
 		func(m member) bool { return m.candidate == nil },
 		func(member) bool { return true },
 	} {
@@ -392,8 +391,8 @@ func (policy *voterPolicy) demoteDelay(m member) time.Duration {
 	return 0
 }
 
-// canDemote reports whether m may lose its vote. The voters that still answer must reach the
-// old quorum, or the target if that is smaller. They must always reach the new quorum.
+// canDemote reports whether enough responsive voters remain if m loses its vote. They must form a quorum of the new
+// configuration. They must also be as many as the old quorum, or as the desired number of voters if that is smaller.
 func (policy *voterPolicy) canDemote(m member) bool {
 	left := policy.healthy - oneIfResponsive(m)
 	return left >= min(quorum(policy.voters), policy.target) && left >= quorum(policy.voters-1)
@@ -439,7 +438,7 @@ func (policy *voterPolicy) planReplacement() Step {
 		return Step{}
 	}
 	for _, m := range policy.members {
-		if m.isPromotable(policy.now) && m.steady >= policy.minAlive() && m.aliveFor(policy.now, policy.minAlive()) {
+		if m.isPromotable(policy.now) && m.steady >= policy.requiredHostUptime() && m.aliveFor(policy.now, policy.requiredHostUptime()) {
 			return Step{Kind: StepPromote, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: "replaces a voter that is lost, unreachable or leaves"}
 		}
 	}
@@ -463,9 +462,9 @@ func (policy *voterPolicy) planRemoveNonVoter() Step {
 	return Step{}
 }
 
-// minAlive returns how long a host must have been alive before it gets a server. It is zero while the mesh has too few
+// requiredHostUptime returns how long a host must have been alive before it gets a server. It is zero while the mesh has too few
 // voters. Otherwise it is the stability period, because the new server would replace a voter that may still return.
-func (policy *voterPolicy) minAlive() time.Duration {
+func (policy *voterPolicy) requiredHostUptime() time.Duration {
 	if policy.voters-policy.leaving < policy.target+policy.spare {
 		return 0
 	}
@@ -483,7 +482,7 @@ func (policy *voterPolicy) isEligible(c Candidate) bool {
 }
 
 func (policy *voterPolicy) canAdd(c Candidate) bool {
-	return c.ID != "" && policy.isEligible(c) && c.Addr != "" && !policy.addrTaken(c.Addr) && !policy.isMember(c.ID) && policy.now.Sub(c.Since) >= policy.minAlive()
+	return c.ID != "" && policy.isEligible(c) && c.Addr != "" && !policy.addrTaken(c.Addr) && !policy.isMember(c.ID) && policy.now.Sub(c.Since) >= policy.requiredHostUptime()
 }
 
 func (policy *voterPolicy) planAddition() Step {
@@ -513,7 +512,7 @@ func (policy *voterPolicy) rankIdleServer(c Candidate) int {
 // needed.
 func (policy *voterPolicy) hostsToStartAndStop() (start, stop []string) {
 	want := policy.missingServers()
-	var idle []Candidate // run a server that is in no configuration
+	var idle []Candidate // hosts that run a Raft server which is not in the configuration
 	for _, c := range policy.candidates {
 		if c.ID != "" && !policy.isMember(c.ID) {
 			idle = append(idle, c)
@@ -530,7 +529,7 @@ func (policy *voterPolicy) hostsToStartAndStop() (start, stop []string) {
 	}
 
 	for _, c := range policy.candidates {
-		if want > 0 && c.ID == "" && policy.isEligible(c) && policy.now.Sub(c.Since) >= policy.minAlive() {
+		if want > 0 && c.ID == "" && policy.isEligible(c) && policy.now.Sub(c.Since) >= policy.requiredHostUptime() {
 			start = append(start, c.Host)
 			want--
 		}

@@ -132,7 +132,7 @@ func (w *world) elect() bool {
 }
 
 func (w *world) policyInput() policyInput {
-	e := policyInput{self: w.leader, now: w.now, stability: stable, servers: slices.Clone(w.conf), contacts: map[string]contact{}}
+	e := policyInput{self: w.leader, now: w.now, stability: stable, servers: slices.Clone(w.conf), contacts: map[string]replicationStatus{}}
 	listed := map[string]bool{}
 	for _, h := range w.hosts {
 		if leaving := h.gone && h.says && h.alive; leaving || !h.gone {
@@ -141,11 +141,11 @@ func (w *world) policyInput() policyInput {
 		}
 	}
 	for _, s := range w.conf {
-		c := contact{silence: time.Hour}
+		c := replicationStatus{silence: time.Hour}
 		if h := w.holder(s.id); h != nil && h.alive {
-			c = contact{steady: w.now.Sub(later(h.turned, h.joined)), synced: true}
+			c = replicationStatus{steady: w.now.Sub(later(h.turned, h.joined)), synced: true}
 		} else if h != nil {
-			c = contact{silence: w.now.Sub(h.turned)}
+			c = replicationStatus{silence: w.now.Sub(h.turned)}
 		}
 		if listed[s.id] {
 			delete(w.unlisted, s.id)
@@ -423,13 +423,13 @@ func TestVoterPolicyIgnoresOrder(t *testing.T) {
 // servers are in the configuration, and the first voters servers vote.
 func hostsOf(n, members, voters int) policyInput {
 	now := time.Unix(5000, 0)
-	e := policyInput{self: "s1", now: now, stability: stable, contacts: map[string]contact{}}
+	e := policyInput{self: "s1", now: now, stability: stable, contacts: map[string]replicationStatus{}}
 	for i := 1; i <= n; i++ {
 		id, addr := fmt.Sprintf("s%d", i), fmt.Sprintf("a%d:1", i)
 		e.candidates = append(e.candidates, Candidate{ID: id, Addr: addr, Host: fmt.Sprintf("h%d", i), Alive: true, Since: now.Add(-time.Hour)})
 		if i <= members {
 			e.servers = append(e.servers, server{id: id, addr: addr, voter: i <= voters})
-			e.contacts[id] = contact{synced: true, steady: time.Hour}
+			e.contacts[id] = replicationStatus{synced: true, steady: time.Hour}
 		}
 	}
 	return e
@@ -438,7 +438,7 @@ func hostsOf(n, members, voters int) policyInput {
 func (e policyInput) kill(i int, ago time.Duration) policyInput {
 	id := e.candidates[i-1].ID
 	e.candidates[i-1].Alive, e.candidates[i-1].Since = false, e.now.Add(-ago)
-	e.contacts[id] = contact{silence: ago}
+	e.contacts[id] = replicationStatus{silence: ago}
 	return e
 }
 
@@ -472,7 +472,7 @@ func (e policyInput) leave(i int) policyInput {
 // fresh marks the server of host i as just started.
 func (e policyInput) fresh(i int) policyInput {
 	e.candidates[i-1].Since = e.now
-	e.contacts[e.candidates[i-1].ID] = contact{synced: true}
+	e.contacts[e.candidates[i-1].ID] = replicationStatus{synced: true}
 	return e
 }
 
@@ -482,7 +482,7 @@ func (e policyInput) fresh(i int) policyInput {
 func shrunk() policyInput {
 	e := hostsOf(3, 3, 3).kill(2, 9*time.Second)
 	e.candidates = e.candidates[:2]
-	e.contacts["s3"] = contact{synced: true, steady: time.Hour, unlisted: 11 * time.Second}
+	e.contacts["s3"] = replicationStatus{synced: true, steady: time.Hour, unlisted: 11 * time.Second}
 	return e
 }
 
@@ -555,7 +555,7 @@ func TestNonvoterWithoutTheKeysOfSecretsIsNotPromoted(t *testing.T) {
 }
 
 func TestNonvoterThatTrailsIsNotPromoted(t *testing.T) {
-	for name, c := range map[string]contact{
+	for name, c := range map[string]replicationStatus{
 		"trails":                         {synced: true, lag: caughtUpLag + 1, steady: time.Hour},
 		"lacks the configuration":        {steady: time.Hour},
 		"does not answer":                {synced: true, silence: 3 * time.Second},
@@ -589,7 +589,7 @@ func TestGossipAloneCostsNoVote(t *testing.T) {
 func TestLeaderOffTheRosterHandsOver(t *testing.T) {
 	e := hostsOf(4, 3, 3)
 	e.candidates = e.candidates[1:]
-	e.contacts["s1"] = contact{unlisted: time.Minute}
+	e.contacts["s1"] = replicationStatus{unlisted: time.Minute}
 	if p := planVoters(e); p.Step.Kind != StepTransfer || p.Step.Servers[0] == "s1" {
 		t.Errorf("step %+v", p.Step)
 	}
@@ -602,7 +602,7 @@ func TestOnlyVoterOffTheRosterIsReplaced(t *testing.T) {
 	e := policyInput{
 		now: now, stability: stable, self: "s1",
 		servers:    []server{{id: "s1", addr: "a:1", voter: true}},
-		contacts:   map[string]contact{"s1": {unlisted: stable}},
+		contacts:   map[string]replicationStatus{"s1": {unlisted: stable}},
 		candidates: []Candidate{{Addr: "b:1", Host: "h2", Alive: true, Since: now.Add(-time.Hour)}},
 	}
 	if p := planVoters(e); !slices.Equal(p.Start, []string{"h2"}) {
@@ -613,7 +613,7 @@ func TestOnlyVoterOffTheRosterIsReplaced(t *testing.T) {
 		t.Fatalf("the other is not added: %+v", p)
 	}
 	e.servers = append(e.servers, server{id: "s2", addr: "b:1"})
-	e.contacts["s2"] = contact{synced: true, steady: stable}
+	e.contacts["s2"] = replicationStatus{synced: true, steady: stable}
 	if p := planVoters(e); p.Step.Kind != StepPromote {
 		t.Fatalf("the other gets no vote: %+v", p)
 	}

@@ -30,7 +30,7 @@ func (n *Node) Working() (ended func()) {
 type diskWorkTracker struct {
 	mu            sync.Mutex
 	open          int
-	busySinceTick bool // open has not been zero since the last tick
+	busySinceTick bool // some operation has been in progress at all times since the last tick
 	failed        bool // a write has failed since the last tick
 }
 
@@ -60,17 +60,17 @@ func (w *diskWorkTracker) tick() (waits bool) {
 // commitWatchdog decides when a leader must commit a test entry (a "proof"), and when that has failed for too long. It
 // reads no clock; it counts the calls of tick.
 type commitWatchdog struct {
-	interval        int    // ticks between two proofs on an idle leader
-	limit           int    // ticks that a proof may take
-	term            uint64 // in which this server leads
-	ticksSinceProof int    // ticks since the last successful proof; the next is due when this reaches interval
+	interval        int    // ticks between two test entries on an idle leader
+	limit           int    // ticks that a test entry may take to commit
+	term            uint64 // the Raft term in which this server leads
+	ticksSinceProof int    // ticks since a test entry last committed; the next is due when this reaches interval
 	proving         bool
-	refused         error // of the last attempt, if it was not even proposed
+	refused         error // the error with which Raft refused to propose the last test entry, if it did
 }
 
-// tick advances the watchdog of the leader of term by one tick. If workPending is true, a proof is due at once. If slow
-// is true, large data in flight or a lack of CPU time explains why nothing commits, so the tick does not count against
-// the limit. prove asks for a new proof, and timedOut reports that the limit has passed.
+// tick advances the watchdog by one tick in the given Raft term. If workPending is true, a test entry is due at once. If
+// slow is true, large data in flight or a lack of CPU time explains why nothing commits, so the tick does not count against
+// the limit. The result prove asks the caller to commit a test entry, and timedOut reports that the limit has passed.
 func (w *commitWatchdog) tick(term uint64, workPending, slow bool) (prove, timedOut bool) {
 	if term != w.term {
 		*w = commitWatchdog{interval: w.interval, limit: w.limit, term: term}
@@ -98,12 +98,12 @@ func (w *commitWatchdog) recordOutcome(err error) {
 	}
 }
 
-// watchLog commits test entries while this server leads, and stops the node if they do not commit. A leader whose disk
-// hangs still sends heartbeats, so it would never be replaced. watchLog also commits an entry when a follower lags,
+// runCommitWatchdog commits test entries while this server leads, and stops the node if they do not commit. A leader whose disk
+// hangs still sends heartbeats, so it would never be replaced. runCommitWatchdog also commits an entry when a follower lags,
 // because only a new entry makes Raft send the missing entries and the commit index at once.
-func (n *Node) watchLog(ctx context.Context, l *trackingTransport) {
+func (n *Node) runCommitWatchdog(ctx context.Context, l *trackingTransport) {
 	watchdog := commitWatchdog{interval: watchdogTicks(n.cfg.HeartbeatEvery), limit: watchdogTicks(n.cfg.StuckAfter)}
-	var proof chan error // of the attempt in progress; nil if none
+	var proof chan error // receives the outcome of the test entry in flight; nil if there is none
 	for {
 		role := n.Leadership()
 		var tick <-chan time.Time // nil on a follower, which need not wake up
@@ -126,7 +126,7 @@ func (n *Node) watchLog(ctx context.Context, l *trackingTransport) {
 			if !st.Leader {
 				continue
 			}
-			slow := (l.sends.explainsDelay() || n.cfg.Slowdown() > 1) && st.Writing < slowWrite // slow for a reason other than the disk
+			slow := (l.sends.mayStillBeInTransit() || n.cfg.Slowdown() > 1) && st.Writing < slowWrite // slow for a reason other than the disk
 			prove, timedOut := watchdog.tick(st.Term, n.diskWork.tick(), slow)
 			if timedOut {
 				n.fatal.set(n.stuckError(watchdog.refused, st.Writing))

@@ -12,9 +12,9 @@ import (
 
 const (
 	watermarkFormat = 1
-	watermarkEvery  = 2 * time.Second // least time between two writes
-	// readmitVoters is the smallest number of voters that keep a quorum without one of them, and so can readmit that
-	// server.
+	watermarkEvery  = 2 * time.Second // minimum time between two writes of the watermark file
+	// readmitVoters is the smallest number of voters that still has a quorum when one of them loses its log. Only then can
+	// the others readmit that server.
 	readmitVoters = 3
 )
 
@@ -42,8 +42,8 @@ func loadWatermark(path, server string, log *slog.Logger) (w watermark, err erro
 	return w, err
 }
 
-// check returns errDamaged if the log ends below the watermark. With too few voters to replace the log, it accepts any
-// log, because restoring a backup is then the last resort.
+// check returns errDamaged if the log ends below the watermark, as an older copy of it would. With fewer than readmitVoters
+// voters it accepts any log: no quorum is left to supply a new one, so restoring a backup is the last resort.
 func (w watermark) check(store Store, snaps *snapshotStore) error {
 	if w.Voters < readmitVoters {
 		return nil
@@ -71,23 +71,23 @@ func (w watermark) save(path string) error {
 	return durable.Replace(path, b, fileMode)
 }
 
-// keepWatermark saves the watermark when the revision rises or the number of voters changes.
+// saveWatermarkLoop saves the watermark when the revision rises or the number of voters changes.
 // No commit waits for it, and an idle mesh writes nothing.
-func (n *Node) keepWatermark(ctx context.Context) {
+func (n *Node) saveWatermarkLoop(ctx context.Context) {
 	if n.cfg.Watermark == "" {
 		return
 	}
 	for {
 		next := watermark{Server: n.id, Index: max(n.watermark.Index, n.State().Revision())}
 		next.Voters, _ = n.Status().Voters()
-		var changed <-chan struct{} // nil after a write, to bound their rate
+		var changed <-chan struct{} // stays nil after a write, so that the next write waits a full interval
 		wait := watermarkEvery
 
 		// A new server that has applied nothing yet does not overwrite the previous server's watermark.
 		if next == n.watermark || next.Index == 0 || next.Voters == 0 {
 			changed, wait = n.Changed(next.Index), sleep.Tick(watermarkEvery)
 		} else if err := next.save(n.cfg.Watermark); err != nil {
-			n.log.Debug("consensus: save watermark", "error", err) // the older one is still true
+			n.log.Debug("consensus: save watermark", "error", err) // harmless: the previous watermark is still a valid lower bound
 		} else {
 			n.watermark = next
 		}
