@@ -49,13 +49,13 @@ type draft struct {
 	now      time.Time
 
 	removalAllowance int  // copies that this change may still remove
-	endsTooMany      bool // more copies belong to apps that would lose all of them than one change may remove
+	endsTooMany      bool // the apps to be removed or scaled to 0 have more copies than MaxRemoved allows
 
 	before, after intent.Intents // the old and the new form of the intents that may change
-	target        intent.Intents // the whole set afterwards
+	target        intent.Intents // all declarations in the program's set after this change
 	wantedCounts  map[string]countHistory
 	holds         []topology.Hold
-	awaitedCounts []topology.Hold // for each held app, the count that it waits for, in Why
+	awaitedCounts []topology.Hold // apps whose scale-down is delayed; Why holds the wanted count as text
 	lowersCount   bool
 }
 
@@ -68,15 +68,16 @@ func (d *draft) addHold(kind topology.HoldKind, app, format string, args ...any)
 	d.holds = append(d.holds, topology.Hold{Kind: kind, App: app, Why: fmt.Sprintf(format, args...)})
 }
 
-// copiesEndedBy returns the number of copies that the removal of an app ends.
-func (d *draft) copiesEndedBy(a topology.App) int {
+// copiesStoppedByRemoving returns the number of copies that the removal of an app ends.
+func (d *draft) copiesStoppedByRemoving(a topology.App) int {
 	if a.Spec.PerHost {
 		return len(d.State.PlacementsOf(a.Spec.Name))
 	}
 	return a.Spec.Copies()
 }
 
-// decideApps decides on each app. Apps that lose all their copies come first, because they cannot be reduced in steps.
+// decideApps decides which of the program's changes to apps are applied now. Apps that lose all their copies are the first
+// to use the removal allowance, because they cannot be reduced in steps.
 func (d *draft) decideApps() {
 	wanted := map[string]*intent.App{}
 	for i, spec := range d.Intents.Apps {
@@ -90,9 +91,9 @@ func (d *draft) decideApps() {
 		if a.Set != d.Program.Set && next == nil {
 			continue
 		}
-		all += d.copiesEndedBy(a)
+		all += d.copiesStoppedByRemoving(a)
 		if next == nil && !d.Partial || next != nil && next.Kind() == intent.KindReplicated && next.Copies() == 0 {
-			ending, ends = append(ending, a), ends+d.copiesEndedBy(a)
+			ending, ends = append(ending, a), ends+d.copiesStoppedByRemoving(a)
 		} else {
 			others = append(others, a)
 		}
@@ -129,7 +130,7 @@ func (d *draft) decideApp(a topology.App, wanted *intent.App) *intent.App {
 	}
 	var next intent.App
 	if wanted != nil {
-		if next = withStoredSecrets(*wanted, a.Spec); reflect.DeepEqual(next, a.Spec) || len(intent.Diff(intentsOf(a.Spec), intentsOf(next))) == 0 {
+		if next = withStoredSecretVersions(*wanted, a.Spec); reflect.DeepEqual(next, a.Spec) || len(intent.Diff(intentsOf(a.Spec), intentsOf(next))) == 0 {
 			return keep
 		}
 	}
@@ -157,7 +158,7 @@ func (d *draft) decideApp(a topology.App, wanted *intent.App) *intent.App {
 		return keep
 	}
 
-	if why := describeLoss(a, next); why != "" && !d.approved {
+	if why := describeDestructiveChange(a, next); why != "" && !d.approved {
 		d.addHold(topology.HoldApproval, name, "%s", why)
 		return keep
 	}
@@ -169,9 +170,9 @@ func (d *draft) decideApp(a topology.App, wanted *intent.App) *intent.App {
 
 func intentsOf(a intent.App) intent.Intents { return intent.Intents{Apps: []intent.App{a}} }
 
-// describeLoss describes how a change of an app could end its copies or lose their data, or returns "". The text covers
+// describeDestructiveChange describes how a change of an app could end its copies or lose their data, or returns "". The text covers
 // everything that an approval would allow. A lower count alone is not a loss.
-func describeLoss(a topology.App, next intent.App) string {
+func describeDestructiveChange(a topology.App, next intent.App) string {
 	var parts []string
 	if was, is := a.Spec.Kind(), next.Kind(); was != is {
 		parts = append(parts, fmt.Sprintf("it would change app %s from %s to %s", next.Name, was, is))
@@ -187,7 +188,8 @@ func describeLoss(a topology.App, next intent.App) string {
 	return strings.Join(parts, "; ")
 }
 
-// wasRolledBack reports whether the mesh or a user has rolled back the given version of an app after the index since.
+// wasRolledBack reports whether the mesh or a user has rolled back the given version of an app, and why. It ignores
+// rollbacks up to the log index given in since.
 func wasRolledBack(a topology.App, version string, since uint64) (why string, ok bool) {
 	for i, h := range a.History {
 		switch {
@@ -210,7 +212,7 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 		what = "remove app " + name
 	}
 
-	if h, ok := d.holdForPossibleFault(a, wanted); ok && !(d.approved && h.Approvable()) { // the wait restarts afterwards
+	if h, ok := d.holdSuspectScaleDown(a, wanted); ok && !(d.approved && h.Approvable()) { // the LowerAfter wait starts again once this hold ends
 		if d.addHold(h.Kind, name, "it does not %s while %s", what, OneLine(h.Why)); h.Approvable() {
 			d.awaitedCounts = append(d.awaitedCounts, topology.Hold{App: name, Why: strconv.Itoa(wanted)})
 		}
@@ -225,7 +227,7 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 		}
 	}()
 
-	// Reductions are at least half the span apart, so that they leave part of the rate limit for raising counts.
+	// Two scale-downs are at least half of LowerAfter apart, so that they leave part of the rate limit for scale-ups.
 	left := max(span-d.now.Sub(w[0].since), span/2-d.now.Sub(d.governor.lastLowering))
 	switch to := w.highest(); {
 	case d.approved:
@@ -247,7 +249,7 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 	case left > 0 || wanted == removedCount && to != removedCount || wanted != removedCount && to >= have:
 		d.addHold(topology.HoldLowering, name, "it will %s if the reason holds for another %s", what, formatWait(cmp.Or(max(left, 0), span)))
 	case to <= 0:
-		d.removalAllowance, d.lowersCount = d.removalAllowance-d.copiesEndedBy(a), true
+		d.removalAllowance, d.lowersCount = d.removalAllowance-d.copiesStoppedByRemoving(a), true
 		return to
 	default:
 		step := min(have-to, max(d.removalAllowance, 0))
@@ -259,9 +261,9 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 	return have
 }
 
-// holdForPossibleFault returns a hold if the program's request for fewer copies, or for removal, may result from a
+// holdSuspectScaleDown returns a reason to delay a scale-down or a removal that the program may want only because of a
 // fault: a lost host, or load that was not measured.
-func (d *draft) holdForPossibleFault(a topology.App, wanted int) (topology.Hold, bool) {
+func (d *draft) holdSuspectScaleDown(a topology.App, wanted int) (topology.Hold, bool) {
 	name := a.Spec.Name
 	if wanted != removedCount {
 		if d.Understated == nil {
@@ -284,7 +286,8 @@ func (d *draft) holdForPossibleFault(a topology.App, wanted int) (topology.Hold,
 	return topology.Hold{}, false
 }
 
-// decideReflexesAndSenses decides on the reflexes and senses outside of apps. Their changes are never delayed.
+// decideReflexesAndSenses adds the program's top-level reflexes (self-healing rules) and senses (their data sources) to the
+// draft. Unlike a scale-down, changes to them have no waiting period.
 func (d *draft) decideReflexesAndSenses() {
 	present := d.State.Declared(d.Program.Set)
 	d.before.Reflexes, d.before.Senses = present.Reflexes, present.Senses

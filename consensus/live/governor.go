@@ -46,10 +46,11 @@ type Input struct {
 
 // Verdict says which part of an output is applied now, and why the rest is not.
 type Verdict struct {
-	Put    *topology.PutIntents // nil: nothing changes now. The proposer adds Far, At and the record
-	Target intent.Intents       // the whole set after Put
+	Put    *topology.PutIntents // the command to propose, or nil; the proposer adds Far, At and the run's record
+	Target intent.Intents       // all declarations in the program's set once Put is applied
 	Holds  []topology.Hold
-	// Pending identifies the holds that an approval lifts; empty if there are none.
+	// Pending is a hash of the held-back changes that a user can approve, by passing it as Input.Approved. It is empty if
+	// there are none.
 	Pending string
 
 	lowersCount bool
@@ -65,7 +66,7 @@ type Governor struct {
 // Forget restarts the waiting periods for lower counts. Call it while the program has no valid output.
 func (g *Governor) Forget() { g.wantedCounts = nil }
 
-// Committed notes that the Put of v has been committed.
+// Committed records that the command v.Put was committed, which starts the minimum interval before the next change.
 func (g *Governor) Committed(v Verdict, now time.Time) {
 	if g.lastChange = now; v.lowersCount {
 		g.lastLowering = now
@@ -85,7 +86,8 @@ func (g *Governor) Decide(in Input, now time.Time) Verdict {
 	return v
 }
 
-// holdForWholeOutput returns the hold that blocks a program's whole output, if there is one.
+// holdForWholeOutput returns the reason, if any, why none of a program's output may be applied: the failure gate is shut,
+// the mesh is frozen, or one of its declarations has another owner.
 func holdForWholeOutput(in Input) (topology.Hold, bool) {
 	if shut, _ := planner.Gate(in.State, in.Obs); shut || in.Obs.GateShut {
 		return topology.Hold{Kind: topology.HoldGate, Why: "the failure gate is shut"}, true
@@ -124,7 +126,7 @@ func (g *Governor) decide(in Input, approved bool, now time.Time) Verdict {
 	pending := d.awaitedCounts
 	for _, h := range v.Holds {
 		if h.Kind != topology.HoldApproval {
-			h.Why = "" // omit the text, because it contains the remaining time
+			h.Why = "" // keep the hash stable: the text contains the remaining time
 		}
 		if h.Approvable() {
 			pending = append(pending, h)
@@ -214,7 +216,7 @@ func buildPutIntents(in Input, after intent.Intents, changes []intent.Change, re
 		}
 		step.Decision.Changes = append(step.Decision.Changes, line)
 	}
-	// An unchanged app must stay out: declaring it again would retry its held rollout.
+	// Leave unchanged apps out of the command, because declaring an app again would retry a rollout that is on hold.
 	c.Intents.Apps = slices.DeleteFunc(after.Apps, func(a intent.App) bool { return !changed[a.Name] })
 	c.Intents.Reflexes = slices.DeleteFunc(after.Reflexes, func(r intent.Reflex) bool { return !changed[topology.ReflexKey(r.Name)] })
 	c.Intents.Senses = slices.DeleteFunc(after.Senses, func(x intent.Sense) bool { return !changed[topology.SenseKey(x.Name)] })
@@ -234,7 +236,7 @@ func OneLine(text string) string {
 // Hash returns a short hash of the JSON of v.
 func Hash[T intent.Intents | intent.ViewData | []topology.Hold](v T) string {
 	sum := sha256.New()
-	_ = json.NewEncoder(sum).Encode(v) // these types hold nothing that JSON lacks
+	_ = json.NewEncoder(sum).Encode(v) // encoding cannot fail for these types
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
@@ -246,9 +248,9 @@ func formatWait(d time.Duration) string {
 	return intent.Duration(max(d.Round(time.Second), time.Second)).String()
 }
 
-// withStoredSecrets returns spec with the secret versions of the stored app. A new secret value is rolled out by
+// withStoredSecretVersions returns spec with the secret versions of the stored app. A new secret value is rolled out by
 // ganglion secret, not by a program's next output.
-func withStoredSecrets(spec, stored intent.App) intent.App {
+func withStoredSecretVersions(spec, stored intent.App) intent.App {
 	spec.Secrets = maps.Clone(spec.Secrets)
 	for name, use := range spec.Secrets { // order does not matter
 		if old, ok := stored.Secrets[name]; ok && old.Certificate == use.Certificate {

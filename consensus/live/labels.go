@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	maxLabelBytes = 4 << 10 // of one host; larger labels are recorded as unknown
-	maxLabelHosts = 100     // in one command
+	maxLabelBytes = 4 << 10 // maximum total size of one host's labels; beyond it they are recorded as unknown
+	maxLabelHosts = 100     // maximum number of hosts in one RecordLabels command
 )
 
-// lastLabels returns the labels that a host last reported to any leader, or nil if they are unknown.
-func lastLabels(h *topology.Host, o topology.HostObs) map[string]string {
+// lastReportedLabels returns the labels that a host last reported to any leader, or nil if they are unknown.
+func lastReportedLabels(h *topology.Host, o topology.HostObs) map[string]string {
 	switch {
 	case o.Labels != nil && o.Reported:
 		return o.Labels
@@ -24,14 +24,14 @@ func lastLabels(h *topology.Host, o topology.HostObs) map[string]string {
 	return h.Labels
 }
 
-// ChangedLabels returns the command that updates the hosts' stored labels. ok is false if none has changed, or if reads
-// includes no label.
+// ChangedLabels returns the command that updates the host labels stored in the state. ok is false if no label has changed,
+// or if none of the given reads of live programs asks for a label.
 func ChangedLabels(state *topology.State, obs topology.Observations, reads []intent.Read) (c topology.RecordLabels, ok bool) {
 	if state.Level() < topology.LineageLevel || !slices.ContainsFunc(reads, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
 		return c, false
 	}
 	for h := range state.EachHost() {
-		labels, size := lastLabels(h, obs.Hosts[h.Name]), 0
+		labels, size := lastReportedLabels(h, obs.Hosts[h.Name]), 0
 		for name, value := range labels { // order does not matter
 			size += len(name) + len(value)
 		}

@@ -327,7 +327,7 @@ func TestStaleDecisionIsRefused(t *testing.T) {
 func TestNewSecretValueWaitsForItsRollout(t *testing.T) {
 	spec := app("web", 1, func(a *intent.App) { a.Secrets = map[string]intent.Secret{"old": {Version: 5}, "new": {Version: 3}} })
 	stored := app("web", 1, func(a *intent.App) { a.Secrets = map[string]intent.Secret{"old": {Version: 4}} })
-	if got := withStoredSecrets(spec, stored).Secrets; got["old"].Version != 4 || got["new"].Version != 3 || spec.Secrets["old"].Version != 5 {
+	if got := withStoredSecretVersions(spec, stored).Secrets; got["old"].Version != 4 || got["new"].Version != 3 || spec.Secrets["old"].Version != 5 {
 		t.Errorf("got %v", got)
 	}
 }

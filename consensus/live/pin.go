@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// Pinned returns a program's output sorted by name, with images and packages replaced by their pinned digests and the
-// images' defaults filled in, as apply would send it. read returns the image with a digest.
+// Pinned prepares a program's output as ganglion apply would send it. It sorts the declarations by name, replaces images and
+// packages by their pinned digests, and fills in the images' defaults. The function read looks up an image by its digest.
 func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
 	for kind, name := range in.Names() {
 		switch kind {
@@ -56,7 +56,7 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 			continue
 		}
 
-		app.Run.Pull = "" // the image is pinned
+		app.Run.Pull = "" // a pull policy has no effect on an image that is pinned to a digest
 		im, err := read(pins[at].Digest)
 		if err == nil {
 			app, _, err = image.Defaults(app, im.Platforms[0].Config)

@@ -16,13 +16,13 @@ import (
 type changeExplainer struct {
 	before, now Record
 	first       bool     // this is the first decision since the program was applied
-	others      []string // the changes of hosts and apps
+	others      []string // descriptions of how hosts and apps have changed since the previous decision
 }
 
 func newChangeExplainer(in Input) changeExplainer {
 	r := changeExplainer{now: in.Run, first: true}
 	if n := len(in.Program.Decisions); n > 0 && in.Program.Decisions[n-1].Index > in.Program.Applied {
-		r.before, _ = DecodeRecord(in.Program.Decisions[n-1].Record) // without it there are no differences
+		r.before, _ = DecodeRecord(in.Program.Decisions[n-1].Record) // if the record is unreadable, no differences are reported
 		r.first = false
 	}
 	was, is := r.before.View, r.now.View
@@ -31,8 +31,8 @@ func newChangeExplainer(in Input) changeExplainer {
 	return r
 }
 
-// explain returns the reason for a change. It prefers the program's own reason if that has changed, or if the count is
-// lowered, which happens only after a wait.
+// explain returns the reason for a change. The reason that the program itself gave comes first if it is new. It also comes
+// first for a scale-down, which follows its cause only after a wait.
 func (r changeExplainer) explain(c topology.LiveChange) string {
 	key, list := topology.KeyOf(c.Kind, c.Name), r.others
 	own, was, is := r.now.Output.Because[key], r.before.View.Time, r.now.View.Time
@@ -67,7 +67,7 @@ func describeDifferences[V any](kind string, before, after map[string]V, change 
 		case !had && kind == "host":
 			text = "has joined"
 		case !had:
-			text = "" // most likely the program's own doing
+			text = "" // a new app is not a cause: the program most likely created it
 		}
 		if text != "" {
 			list = append(list, kind+" "+name+" "+text)

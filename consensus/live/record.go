@@ -28,7 +28,7 @@ func (r Record) Encode() []byte {
 	text, err := json.Marshal(r)
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
-	_, _ = w.Write(text) // into memory
+	_, _ = w.Write(text) // a write to a memory buffer cannot fail
 	if errors.Join(err, w.Close()) != nil || len(text) > maxRecordJSON || out.Len() > topology.MaxRecord {
 		return nil
 	}

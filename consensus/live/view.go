@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Measured holds the samples that hosts have collected for each read of a live program.
+// Measured holds the samples that hosts have collected, for each measured value that a live program reads.
 type Measured map[intent.Read][]intent.Sample
 
 // Source holds the state and the observations from which a live program's view is built.
@@ -24,7 +24,7 @@ type Source struct {
 	Obs    topology.Observations
 	Now    time.Time
 	Vitals func(host string) *intent.Vitals // returns nil if the host's vitals are stale
-	Rights topology.Rights                  // the view has only the apps that they cover
+	Rights topology.Rights                  // the program's access rights; the view omits apps outside of them
 }
 
 // View returns the view of the mesh that a live program reads, without the Measured values.
@@ -35,9 +35,9 @@ func View(src Source) intent.ViewData {
 	}
 	for h := range src.State.EachHost() {
 		switch o := src.Obs.Hosts[h.Name]; {
-		case o.Joining && !o.Reported: // its labels are not known yet
+		case o.Joining && !o.Reported: // omit a joining host, whose labels are not known yet
 		case !planner.Present(o):
-			view.Hosts[h.Name] = intent.HostData{State: intent.HostLost, Labels: lastLabels(h, o)}
+			view.Hosts[h.Name] = intent.HostData{State: intent.HostLost, Labels: lastReportedLabels(h, o)}
 		case h.Drain == topology.DrainNone:
 			view.Hosts[h.Name] = intent.HostData{State: intent.HostUp, Labels: o.Labels, Vitals: src.Vitals(h.Name)}
 		default:
@@ -56,10 +56,10 @@ func View(src Source) intent.ViewData {
 // no ready copy.
 func (m Measured) AddTo(view *intent.ViewData) {
 	view.Senses = map[string][]intent.Sample{}
-	for r, samples := range m { // reads of one series have the same samples
-		addMeasured(view, r, samples)
+	for r, samples := range m { // map order does not matter: all reads of one metric have the same samples
+		addSamplesToView(view, r, samples)
 	}
-	for name, samples := range view.Senses { // a read of one host duplicates samples of a read of all hosts
+	for name, samples := range view.Senses { // remove duplicates, which occur if a value is read for one host and for all hosts
 		slices.SortFunc(samples, compareByHost)
 		view.Senses[name] = slices.CompactFunc(samples, func(a, b intent.Sample) bool { return compareByHost(a, b) == 0 })
 	}
@@ -83,7 +83,7 @@ func compareByHost(a, b intent.Sample) int {
 	return strings.Compare(a.Labels["host"], b.Labels["host"])
 }
 
-func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) {
+func addSamplesToView(view *intent.ViewData, r intent.Read, samples []intent.Sample) {
 	if r.Topic == intent.TopicSense {
 		for _, s := range samples {
 			if h, ok := view.Hosts[s.Labels["host"]]; ok && h.State != intent.HostLost {
@@ -115,8 +115,8 @@ func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) 
 	view.Apps[r.App] = app
 }
 
-// SpreadCPU divides the total CPU load of each app evenly among its ready copies. A rehearsal needs this, because more
-// copies do not create more load.
+// SpreadCPU divides the total CPU load of each app evenly among its ready copies. A preview that simulates another number of
+// copies needs this, because more copies do not create more load.
 func SpreadCPU(view intent.ViewData) {
 	for name, app := range view.Apps {
 		if len(app.CPU) == 0 || len(app.CPU) == app.Ready {
@@ -131,8 +131,8 @@ func SpreadCPU(view intent.ViewData) {
 	}
 }
 
-// Restrict returns the part of a view that the reads cover. A program that made those reads gives the same output for
-// this part as for the whole view, so it needs to run again only when this part changes.
+// Restrict returns only those values of a view that a program has read, as listed in reads. The program's output depends on
+// nothing else, so it needs to run again only when this result changes.
 func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 	out := intent.ViewData{Hosts: map[string]intent.HostData{}, Apps: map[string]intent.AppData{}, Senses: map[string][]intent.Sample{}}
 	var every time.Duration
@@ -144,13 +144,13 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 	for _, r := range reads {
 		switch r.Topic {
 		case intent.TopicTime:
-			for step := r.Every.Std(); step > 0; { // the greatest common divisor
+			for step := r.Every.Std(); step > 0; { // Euclid's algorithm: the greatest common divisor of all requested intervals
 				every, step = step, every%step
 			}
 			out.Time = view.Time.Truncate(every)
 		case intent.TopicHosts, intent.TopicState, intent.TopicLabel, intent.TopicVitals:
 			for name, h := range selectByName(view.Hosts, r.Host) {
-				out.Hosts[name] = withHostValue(out.Hosts[name], h, r)
+				out.Hosts[name] = copyRequestedHostField(out.Hosts[name], h, r)
 			}
 		case intent.TopicSense:
 			out.Senses[r.Name] = slices.DeleteFunc(slices.Clone(view.Senses[r.Name]), func(s intent.Sample) bool {
@@ -158,7 +158,7 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 			})
 		default:
 			for name, a := range selectByName(view.Apps, r.App) {
-				out.Apps[name] = withAppValue(out.Apps[name], a, r, read)
+				out.Apps[name] = copyRequestedAppField(out.Apps[name], a, r, read)
 			}
 		}
 	}
@@ -176,14 +176,14 @@ func selectByName[V any](all map[string]V, name string) map[string]V {
 	return nil
 }
 
-func withHostValue(to, from intent.HostData, r intent.Read) intent.HostData {
+func copyRequestedHostField(to, from intent.HostData, r intent.Read) intent.HostData {
 	if r.Topic == intent.TopicState || from.State == intent.HostLost {
 		to.State = from.State
 	}
 	if r.Topic == intent.TopicVitals {
 		to.Vitals = from.Vitals
 	}
-	kept := from.State == intent.HostLost && from.Labels != nil // nil would mean that the labels are unknown
+	kept := from.State == intent.HostLost && from.Labels != nil // a lost host with known labels needs a non-nil map, because nil means unknown
 	if labels := selectByName(from.Labels, r.Name); r.Topic == intent.TopicLabel && (len(labels) > 0 || kept) {
 		if to.Labels == nil {
 			to.Labels = map[string]string{}
@@ -193,7 +193,7 @@ func withHostValue(to, from intent.HostData, r intent.Read) intent.HostData {
 	return to
 }
 
-func withAppValue(to, from intent.AppData, r intent.Read, read map[intent.Read]bool) intent.AppData {
+func copyRequestedAppField(to, from intent.AppData, r intent.Read, read map[intent.Read]bool) intent.AppData {
 	switch r.Topic {
 	case intent.TopicWanted:
 		to.Wanted = from.Wanted
