@@ -8,16 +8,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// addressPlanner grants the leases of claimed addresses.
-type addressPlanner struct {
+// floatingAddressPlanner decides which host gets the lease of each floating IP address.
+type floatingAddressPlanner struct {
 	view  *meshView
 	draft *draft
 }
 
-// plan grants each free address to one of the hosts that want it. A grant disrupts nothing, so it costs no budget
-// token. The failure gate (S9) does not block a grant: no host has a free address, whatever the leader believes about
-// the hosts.
-func (p *addressPlanner) plan() {
+// plan grants each unleased floating address to one of the hosts that want it. A grant disrupts nothing, so it does not
+// count against the action budget. Nor does the failure gate (S9) block it: an address without a lease is in use nowhere,
+// even if the leader misjudges the hosts' health.
+func (p *floatingAddressPlanner) plan() {
 	wanted := p.candidatesByAddress()
 	if len(wanted) == 0 {
 		return
@@ -28,7 +28,7 @@ func (p *addressPlanner) plan() {
 		l := p.view.lease(addr)
 		switch {
 		case !declared[addr]:
-			continue // the host has not yet learned that the rule was deleted
+			continue // the host has yet to learn that the rule which claimed this address was deleted
 		case l.live:
 			p.draft.wakeAfter(l.left)
 			continue
@@ -45,14 +45,15 @@ func (p *addressPlanner) plan() {
 	}
 }
 
-// isOwnedByHost reports whether a host has an address as its own, without a lease.
-func (p *addressPlanner) isOwnedByHost(addr string) bool {
+// isOwnedByHost reports whether addr is the ingress's floating address, and some host already has it as one of its own
+// addresses, without a lease.
+func (p *floatingAddressPlanner) isOwnedByHost(addr string) bool {
 	return slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting && h.obs.OwnsAddress }) && addr == topology.IngressAddress(p.view.state)
 }
 
 // candidatesByAddress lists, by address, the hosts that would take the address now. It also counts the leased addresses of each
 // host.
-func (p *addressPlanner) candidatesByAddress() map[string][]*hostPlan {
+func (p *floatingAddressPlanner) candidatesByAddress() map[string][]*hostPlan {
 	wanted := map[string][]*hostPlan{}
 	for _, h := range p.view.hosts {
 		if !h.mayHoldAddress() {
@@ -79,7 +80,8 @@ func (h *hostPlan) mayHoldAddress() bool {
 	return h.reporting && h.Drain == topology.DrainNone && h.obs.Boot != ""
 }
 
-// chooseAddressHost prefers a host in service, then the last holder, then the host with the fewest addresses.
+// chooseAddressHost picks the host for a floating address. It prefers a host that is not cordoned, then the host that last
+// had the address, then the host with the fewest addresses.
 func chooseAddressHost(hosts []*hostPlan, last string) *hostPlan {
 	if inService := slices.DeleteFunc(slices.Clone(hosts), func(h *hostPlan) bool { return h.cordon != "" }); len(inService) > 0 {
 		hosts = inService

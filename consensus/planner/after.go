@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// findAwaitedJob sets a.awaitedJob if the app's version is new and must wait: for a one-shot job in its after list to
-// succeed, or for its certificate. The wait passes along chains of after, so that the apps of a release start in
+// findAwaitedJob sets a.awaitedJob if the app's new version must wait for its certificate, or for a one-shot job in
+// Spec.After to succeed. An app also inherits the waits of the apps in Spec.After, so that the apps of a release start in
 // order.
 func (v *meshView) findAwaitedJob(a *appPlan) {
 	if a.afterListChecked || a.Version == a.Stable || a.Rollout.Back {
@@ -31,15 +31,14 @@ func (v *meshView) findAwaitedJob(a *appPlan) {
 		if job == nil && other.Spec.Once && (other.hasPendingRun() || other.Job.Run.Outcome != topology.RunDone) {
 			job = other
 		}
-		if job != nil && (a.awaitedJob == nil || job.needsUser()) {
+		if job != nil && (a.awaitedJob == nil || job.jobNeedsUserAction()) {
 			a.awaitedJob = job
 		}
 	}
 }
 
-// needsUser reports whether a one-shot job that has not succeeded is stopped or has failed, so that only a user can
-// help.
-func (a *appPlan) needsUser() bool {
+// jobNeedsUserAction reports whether an awaited one-shot job cannot succeed until a user acts, because it is stopped or has failed.
+func (a *appPlan) jobNeedsUserAction() bool {
 	return a.missingCertificate == "" && (a.Stopped || !a.hasPendingRun() && !a.Job.Active())
 }
 
@@ -52,7 +51,7 @@ func (a *appPlan) awaitedJobReason() string {
 		return "version " + a.Version + " waits for the certificate of " + job.missingCertificate
 	case job.Stopped:
 		return why + ", which is stopped (ganglion start " + job.Spec.Name + ")"
-	case job.needsUser():
+	case job.jobNeedsUserAction():
 		return why + ", which has failed (ganglion logs " + job.Spec.Name + ")"
 	}
 	return why + " to succeed"
@@ -66,16 +65,17 @@ func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
 	if st.Why = a.awaitedJobReason(); a.awaitedJob.missingCertificate == "" {
 		st.AwaitedJob = a.awaitedJob.Spec.Name
 	}
-	if a.awaitedJob.needsUser() {
+	if a.awaitedJob.jobNeedsUserAction() {
 		st.State = topology.AppHeld
 	}
 }
 
-// decideAfterJobs is Decide for previews, which assume that the jobs under way succeed.
-func decideAfterJobs(s *topology.State, obs topology.Observations) Decision {
+// decideAssumingJobsSucceed is the variant of Decide for previews. It assumes that pending and running jobs succeed, so that no app
+// waits for them.
+func decideAssumingJobsSucceed(s *topology.State, obs topology.Observations) Decision {
 	p := newPlanner(s, obs)
 	for _, a := range p.view.apps {
-		if a.awaitedJob != nil && !a.awaitedJob.needsUser() {
+		if a.awaitedJob != nil && !a.awaitedJob.jobNeedsUserAction() {
 			a.awaitedJob = nil
 		}
 	}

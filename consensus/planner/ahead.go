@@ -16,9 +16,10 @@ func (a *appPlan) lastApply() topology.Applied {
 	return topology.Applied{}
 }
 
-// addAppsAheadToStatus lists in st the apps of the same set that still run their versions of the apply which a has rolled back.
-// It omits one-shot jobs, which have already run, and apps without an earlier version.
-func (v *meshView) addAppsAheadToStatus(a *appPlan, st *topology.AppStatus) {
+// listAppsNotRolledBack fills in st.Ahead for an app that was rolled back. It lists the other apps of its set that were
+// updated by the same apply and still run their new versions. It omits one-shot jobs, which have already run, and apps
+// without an earlier version.
+func (v *meshView) listAppsNotRolledBack(a *appPlan, st *topology.AppStatus) {
 	left := a.lastApply()
 	if a.Set == "" || left.Version == a.Version || left.Index == 0 {
 		return

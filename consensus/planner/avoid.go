@@ -7,15 +7,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// avoidState holds the data that the planner needs to enforce place.avoid for one app. It is zero if no such rule
+// antiAffinityState holds the data that the planner needs to enforce place.avoid for one app. It is zero if no such rule
 // concerns the app.
-type avoidState struct {
+type antiAffinityState struct {
 	rivals    []*appPlan         // apps that this app avoids or that avoid it, sorted by name
 	dataHosts map[*hostPlan]bool // hosts that have the app's data, or are receiving it
 }
 
-// findRivals records each place.avoid rule on both of its apps, which are then each other's rivals.
-func (v *meshView) findRivals() {
+// linkAntiAffinityApps records each place.avoid rule on both of its apps, which are then each other's rivals.
+func (v *meshView) linkAntiAffinityApps() {
 	byName := func(a *appPlan, name string) int { return cmp.Compare(a.Spec.Name, name) }
 	add := func(a, rival *appPlan) {
 		if i, has := slices.BinarySearchFunc(a.rivals, rival.Spec.Name, byName); !has {
@@ -31,7 +31,7 @@ func (v *meshView) findRivals() {
 		}
 	}
 
-	// An app with volumes also keeps its rivals off the hosts of its data.
+	// place.avoid also applies to the hosts that store an app's volumes, or are receiving them.
 	for _, a := range v.apps {
 		if len(a.rivals) == 0 || !a.KeepsData() {
 			continue
@@ -46,12 +46,12 @@ func (v *meshView) findRivals() {
 	}
 }
 
-// occupies reports whether an app has a copy or data on a host, and so keeps its rivals (place.avoid) away. Data
-// counts because its copy can return to no other host.
+// occupies reports whether an app has a copy or data on a host, for the anti-affinity rule place.avoid. Data counts even
+// without a copy, because the copy can restart only where its data is.
 func (a *appPlan) occupies(h *hostPlan) bool { return h.copiesByApp[a.Spec.Name] > 0 || a.dataHosts[h] }
 
-// rivalOn returns an app that occupies the host and conflicts with a by place.avoid, or nil.
-func (a *appPlan) rivalOn(h *hostPlan) *appPlan {
+// antiAffinityConflictOn returns an app that occupies the host and conflicts with a by place.avoid, or nil.
+func (a *appPlan) antiAffinityConflictOn(h *hostPlan) *appPlan {
 	for _, rival := range a.rivals {
 		if rival.occupies(h) {
 			return rival
@@ -60,13 +60,13 @@ func (a *appPlan) rivalOn(h *hostPlan) *appPlan {
 	return nil
 }
 
-// avoids reports whether a itself, and not only the rival, declares the place.avoid rule.
+// avoids reports whether this app's own place.avoid list names the rival app.
 func (a *appPlan) avoids(rival *appPlan) bool {
 	return slices.Contains(a.Spec.Place.Avoid, rival.Spec.Name)
 }
 
-// rivalText describes a place.avoid conflict on a host, as a phrase that follows "with" or "has".
-func (a *appPlan) rivalText(rival *appPlan, h *hostPlan) string {
+// antiAffinityConflictText describes a place.avoid conflict on a host, as a phrase that follows "with" or "has".
+func (a *appPlan) antiAffinityConflictText(rival *appPlan, h *hostPlan) string {
 	what := "a copy of "
 	if h.copiesByApp[rival.Spec.Name] == 0 {
 		what = "the data of "
@@ -77,10 +77,10 @@ func (a *appPlan) rivalText(rival *appPlan, h *hostPlan) string {
 	return what + rival.Spec.Name + ", which avoids " + a.Spec.Name
 }
 
-// rivalsAllow reports whether place.avoid allows the copy on a host. A rule never keeps a copy from its data, or a
+// antiAffinityAllows reports whether place.avoid allows the copy on a host. A rule never keeps a copy from its data, or a
 // singleton from a new lease on its current host: if the two apps cannot be separated, both run.
-func (n *placementNeed) rivalsAllow(h *hostPlan) bool {
-	return len(n.app.rivals) == 0 || n.home != nil || n.mayStayOn == h || n.app.rivalOn(h) == nil
+func (n *placementNeed) antiAffinityAllows(h *hostPlan) bool {
+	return len(n.app.rivals) == 0 || n.home != nil || n.mayStayOn == h || n.app.antiAffinityConflictOn(h) == nil
 }
 
 // appsInPlacementOrder returns the apps in the order in which they get new copies. The order is by name, unless apps
@@ -101,8 +101,8 @@ func (v *meshView) appsInPlacementOrder() []*appPlan {
 	return slices.SortedStableFunc(slices.Values(v.apps), func(x, y *appPlan) int { return cmp.Compare(priority(x), priority(y)) })
 }
 
-// mustYieldHostToRival reports whether a copy has to leave its host because of a place.avoid conflict with another app.
-func (c *copyPlan) mustYieldHostToRival() bool {
+// mustLeaveForAntiAffinity reports whether a copy has to leave its host because of a place.avoid conflict with another app.
+func (c *copyPlan) mustLeaveForAntiAffinity() bool {
 	return c.yieldsTo != nil && c.yieldsTo.occupies(c.host)
 }
 
@@ -112,26 +112,26 @@ func (a *appPlan) rolloutEndsSoon(t *disruptionTally) bool {
 	return a.isChanging() && !a.halted && a.Stable == a.Version && t.outdated+t.unhealthy+len(a.surge) == 0
 }
 
-// avoidPlanner separates apps that share a host although place.avoid forbids it, as happens after a new rule. It only
+// antiAffinityPlanner separates apps that share a host although place.avoid forbids it, as happens after a new rule. It only
 // marks the copies that must leave; the other planners move them. A copy moves only to a host without conflicting
 // apps, so each move ends one conflict and creates none.
-type avoidPlanner struct {
+type antiAffinityPlanner struct {
 	view      *meshView
 	scheduler *scheduler
 	draft     *draft
 }
 
-// avoidConflictSide is one of the two apps in a place.avoid conflict on a host.
-type avoidConflictSide struct {
+// conflictingAppOnHost is one of the two apps in a place.avoid conflict on a host.
+type conflictingAppOnHost struct {
 	app    *appPlan
-	copies []*copyPlan // the app's regular copies on that host
+	copies []*copyPlan // the app's regular copies on the contested host
 }
 
-func (p *avoidPlanner) plan() {
+func (p *antiAffinityPlanner) plan() {
 	for _, a := range p.view.apps {
 		for _, b := range a.rivals {
 			if a.Spec.Name > b.Spec.Name {
-				continue // each pair once
+				continue // handle each pair of apps only once
 			}
 			for _, h := range p.view.hosts {
 				if a.occupies(h) && b.occupies(h) && h.Drain == topology.DrainNone {
@@ -142,8 +142,8 @@ func (p *avoidPlanner) plan() {
 	}
 }
 
-func (a *appPlan) conflictSideOn(h *hostPlan) avoidConflictSide {
-	x := avoidConflictSide{app: a}
+func (a *appPlan) conflictSideOn(h *hostPlan) conflictingAppOnHost {
+	x := conflictingAppOnHost{app: a}
 	for _, c := range a.copies {
 		if c.host == h && !c.runEnded {
 			x.copies = append(x.copies, c)
@@ -154,7 +154,7 @@ func (a *appPlan) conflictSideOn(h *hostPlan) avoidConflictSide {
 
 // separate marks one of two conflicting apps to leave the host: the one that has begun to move, or else the first that
 // can move. The app that declares the rule is tried first, then the one with fewer copies on the host.
-func (p *avoidPlanner) separate(h *hostPlan, x, y avoidConflictSide) {
+func (p *antiAffinityPlanner) separate(h *hostPlan, x, y conflictingAppOnHost) {
 	if xs, ys := x.app.avoids(y.app), y.app.avoids(x.app); ys && (!xs || len(y.copies) < len(x.copies)) {
 		x, y = y, x
 	}
@@ -175,28 +175,28 @@ func (p *avoidPlanner) separate(h *hostPlan, x, y avoidConflictSide) {
 }
 
 // yieldHostTo marks the copies of x to leave their host to the other app.
-func (x avoidConflictSide) yieldHostTo(to avoidConflictSide) {
+func (x conflictingAppOnHost) yieldHostTo(to conflictingAppOnHost) {
 	for _, c := range x.copies {
 		c.yieldsTo = cmp.Or(c.yieldsTo, to.app)
 	}
 }
 
 // isMoving reports whether the app's copies have begun to leave the host, or are marked to leave.
-func (x avoidConflictSide) isMoving() bool {
+func (x conflictingAppOnHost) isMoving() bool {
 	return !x.app.KeepsData() && x.app.group == nil && !x.app.IsJob() && slices.ContainsFunc(x.copies, func(c *copyPlan) bool {
 		return c.yieldsTo != nil || c.Leaving != "" ||
 			slices.ContainsFunc(x.app.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N })
 	})
 }
 
-// isTemporaryOn reports whether an app may leave a host without the planner's help: it is there with a job run, a surge
-// copy, or a copy that a user is moving with its data.
-func (p *avoidPlanner) isTemporaryOn(h *hostPlan, x avoidConflictSide) bool {
+// isTemporaryOn reports whether an app is expected to leave a host anyway, because it is there with a job run, a surge copy,
+// or a copy that a user is moving with its data.
+func (p *antiAffinityPlanner) isTemporaryOn(h *hostPlan, x conflictingAppOnHost) bool {
 	return x.app.IsJob() && !x.app.dataHosts[h] || h.copiesByApp[x.app.Spec.Name] > len(x.copies) || slices.ContainsFunc(x.copies, p.view.isTransferring)
 }
 
 // stayReason returns why x cannot leave the host to the other app, or "" if it can.
-func (p *avoidPlanner) stayReason(x, other avoidConflictSide) string {
+func (p *antiAffinityPlanner) stayReason(x, other conflictingAppOnHost) string {
 	switch a := x.app; {
 	case a.Spec.PerHost && (a.KeepsData() || !a.avoids(other.app)):
 		return "it runs on each host (per_host)"
@@ -209,17 +209,17 @@ func (p *avoidPlanner) stayReason(x, other avoidConflictSide) string {
 	}
 
 	c := x.copies[0]
-	n := x.app.needFor(c.Key(), c.Version, c.Ports)
+	n := x.app.placementNeedFor(c.Key(), c.Version, c.Ports)
 	n.moving = true
 	if p.scheduler.choose(n) == nil {
-		return "no other host will do: " + p.scheduler.refusalExcept(n, c.host)
+		return "no other host will do: " + p.scheduler.whyOtherHostsRefuse(n, c.host)
 	}
 	return ""
 }
 
 // recordConflict records why the copies of x stay on a host although place.avoid forbids it.
-func (p *avoidPlanner) recordConflict(h *hostPlan, x, other avoidConflictSide) {
-	why := "stays on " + h.Name + " although that has " + x.app.rivalText(other.app, h) + "; " + p.stayReason(x, other)
+func (p *antiAffinityPlanner) recordConflict(h *hostPlan, x, other conflictingAppOnHost) {
+	why := "stays on " + h.Name + " although that has " + x.app.antiAffinityConflictText(other.app, h) + "; " + p.stayReason(x, other)
 	for _, c := range x.copies {
 		p.draft.recordUnplaced(c.Key(), why)
 	}

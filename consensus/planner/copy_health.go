@@ -32,16 +32,17 @@ func (c *copyPlan) isConfirmedStopped() bool {
 
 // failedAtCurrentVersion reports whether a copy has failed at the current version.
 func (c *copyPlan) failedAtCurrentVersion() bool {
-	// A ready copy that predates the app's last change has recovered, though its host may still
-	// report the failure. Outside of a trial, the change must not restart it.
+	// A copy that is ready, and was started before the app's last change, has recovered even if its host still reports an
+	// old failure. Counting it as failed would make the change restart it. Only the trial of a new version still counts that
+	// failure.
 	if c.ready && c.obs.Version == c.Version && c.Generation < c.app.Modified && !c.app.OnTrial() {
 		return false
 	}
 	return c.Version == c.app.Version && (c.isFailing() || c.failedAfterHealthy())
 }
 
-// failedAfterHealthy reports whether a copy of the version on trial was ready for healthy_for, and then exited or failed its
-// checks. A later recovery clears this only with on_failure = forward.
+// failedAfterHealthy reports whether a copy of the new, unproved version was ready for healthy_for, and then exited or
+// failed its checks. The failure still counts after the copy has recovered, unless the app has on_failure = forward.
 func (c *copyPlan) failedAfterHealthy() bool {
 	if !c.reportCurrent || !c.host.reporting || c.Stopped || !c.app.OnTrial() || !c.app.isChanging() {
 		return false
@@ -86,6 +87,6 @@ func (c *copyPlan) isOutdated() bool {
 		c.app.isChanging() && c.Generation < c.app.Modified && c.failedAtCurrentVersion()
 }
 
-// hasPeerNumberBeyondCount reports whether a copy of an app with peers has a number beyond the count. Such a number has
-// no service address.
+// hasPeerNumberBeyondCount reports whether the app has peers = true and the copy's number is outside 0 to count-1. Only
+// numbers in that range have their own service address.
 func (c *copyPlan) hasPeerNumberBeyondCount() bool { return c.app.hasPeers && c.N >= c.app.want }

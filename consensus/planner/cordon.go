@@ -59,14 +59,16 @@ func (n *placementNeed) cordonAllows(h *hostPlan) bool {
 // hasDiskCordon reports whether a host is cordoned for a failing disk, and so may be unable to stop a copy.
 func (h *hostPlan) hasDiskCordon() bool { return h.cordon == topology.CordonDisk }
 
-// leavesCordon reports whether a copy is to leave its cordoned host. Copies with data, jobs and apps that are bound to
+// shouldLeaveCordonedHost reports whether a copy is to leave its cordoned host. Copies with data, jobs and apps that are bound to
 // their hosts stay.
-func (c *copyPlan) leavesCordon() bool { return c.mayLeaveCordon() && !c.hasUndeclaredData() }
+func (c *copyPlan) shouldLeaveCordonedHost() bool {
+	return c.mayLeaveCordonedHost() && !c.hasUndeclaredData()
+}
 
-// hasUndeclaredData reports whether the host has found that the copy's app keeps data outside of volumes.
+// hasUndeclaredData reports whether the copy's host has found that the app stores data outside of its declared volumes.
 func (c *copyPlan) hasUndeclaredData() bool { return slices.Contains(c.host.obs.Undeclared, c.App) }
 
-func (c *copyPlan) mayLeaveCordon() bool {
+func (c *copyPlan) mayLeaveCordonedHost() bool {
 	a := c.app
 	if c.host.cordon == "" || c.host.cordon == topology.CordonReturning {
 		return false
@@ -79,17 +81,17 @@ func (c *copyPlan) mayLeaveCordon() bool {
 	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
 }
 
-// stopsForCordon reports whether a copy leaves its cordoned host by a stop-first move. Such a move interrupts the
-// service, so it is used only for a copy that is not ready, or for one that can never run twice and whose host a rule
-// has cordoned or others cannot reach.
-func (c *copyPlan) stopsForCordon() bool {
+// needsStopFirstCordonMove reports whether a copy leaves its cordoned host by stopping first and then starting elsewhere. That
+// interrupts the service, so it is normally done only to a copy that is not ready. A ready copy moves this way only if it
+// cannot run beside a replacement, and its host was cordoned by a rule or as unreachable.
+func (c *copyPlan) needsStopFirstCordonMove() bool {
 	a := c.app
 	switch {
-	case !c.leavesCordon():
+	case !c.shouldLeaveCordonedHost():
 		return false
 	case c.Leaving != "":
 		return true
-	case a.movesStartFirst() || c.host.hasDiskCordon():
+	case a.usesStartFirstMoves() || c.host.hasDiskCordon():
 		return false
 	case !c.ready:
 		return true
@@ -99,8 +101,9 @@ func (c *copyPlan) stopsForCordon() bool {
 	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.shouldMoveForReachability())
 }
 
-// shouldMoveForReachability reports whether other hosts cannot reach a ready copy, and the copy's own host can reach another
-// ready copy. The app's only ready copy always qualifies, because the other hosts outnumber its own.
+// shouldMoveForReachability reports whether a ready copy should move because other hosts cannot reach it. Its current host
+// must be able to reach another ready copy, so that clients there are still served. The app's only ready copy moves
+// regardless, because the other hosts outnumber its own.
 func (c *copyPlan) shouldMoveForReachability() bool {
 	missed := c.host.addressMissed
 	if c.app.Versions[c.Version].Run.OwnNetwork() {
@@ -122,7 +125,7 @@ func (h *hostPlan) canReach(c *copyPlan) bool {
 	}
 	link := c.app.Versions[c.Version].Run.OwnNetwork()
 	return !slices.ContainsFunc(h.obs.Misses, func(m topology.MissedHost) bool {
-		// A host that nobody reaches has probed only a few witness hosts, so their result stands for all hosts.
+		// An unreachable host has probed only a few other hosts, so assume that a failed probe applies to all hosts.
 		return m.Link == link && (m.Host == c.Host || h.obs.Unreachable)
 	})
 }
@@ -149,8 +152,8 @@ func (a *appPlan) countActiveReplacements() (n int) {
 	return n
 }
 
-// chooseEvenCordoned returns the best host for a copy that runs nowhere. It takes a cordoned host if there is no other.
-func (sc *scheduler) chooseEvenCordoned(n *placementNeed) *hostPlan {
+// chooseHostAllowingCordoned returns the best host for a copy that runs nowhere. It takes a cordoned host if there is no other.
+func (sc *scheduler) chooseHostAllowingCordoned(n *placementNeed) *hostPlan {
 	if h := sc.choose(n); h != nil || n.skippedBusyHost || !sc.view.hasCordons {
 		return h
 	}
@@ -170,7 +173,7 @@ type cordonPlanner struct {
 
 func (p *cordonPlanner) plan(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
-		if !c.mayLeaveCordon() || c.stopsForCordon() || c.changed || p.draft.isFull() || !c.host.obs.Alive && !c.host.obs.Reports() {
+		if !c.mayLeaveCordonedHost() || c.needsStopFirstCordonMove() || c.changed || p.draft.isFull() || !c.host.obs.Alive && !c.host.obs.Reports() {
 			continue
 		}
 		if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) {
@@ -184,8 +187,8 @@ func (p *cordonPlanner) plan(a *appPlan) {
 			p.recordStayReason(c, frozenWhy)
 		case p.gate.shut:
 			p.recordStayReason(c, p.gate.reason())
-		case p.gate.mayShut: // this state is too brief to report
-		case a.movesStartFirst():
+		case p.gate.mayShut: // the gate is undecided only briefly, so wait without recording a reason
+		case a.usesStartFirstMoves():
 			p.startReplacement(a, c)
 		case c.host.hasDiskCordon() && !c.ready:
 			p.abandonCopy(a, c)
@@ -215,7 +218,7 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 	case n.skippedBusyHost:
 		p.draft.wakeAfter(startingPeriod / 10)
 	default:
-		p.recordStayReason(c, p.scheduler.refusalExcept(n, c.host))
+		p.recordStayReason(c, p.scheduler.whyOtherHostsRefuse(n, c.host))
 	}
 }
 
@@ -234,11 +237,11 @@ func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
 	}
 
 	version := c.versionAfterMove()
-	n := a.needFor(c.Key(), version, c.Ports)
+	n := a.placementNeedFor(c.Key(), version, c.Ports)
 	n.moving = true
 	switch to := p.scheduler.choose(n); {
 	case to == nil:
-		p.recordStayReason(c, p.scheduler.refusalExcept(n, c.host))
+		p.recordStayReason(c, p.scheduler.whyOtherHostsRefuse(n, c.host))
 	case a.Spec.Singleton:
 		p.moves.stopForMove(a, c, c.host.cordonReason(), c.Version)
 	default:
@@ -246,9 +249,9 @@ func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
 	}
 }
 
-// hostToYieldAddress returns the cordoned host that holds the ingress address, if a host in service would take the address;
-// otherwise "".
-func (v *meshView) hostToYieldAddress() string {
+// hostToReleaseIngressAddress returns the host that should give up the ingress's floating address, because it is cordoned and an
+// uncordoned host wants the address. It returns "" if there is none.
+func (v *meshView) hostToReleaseIngressAddress() string {
 	addr := topology.IngressAddress(v.state)
 	lease, held := v.state.Lease(addr)
 	holder := v.byName[lease.Host]

@@ -1,8 +1,9 @@
 // Package planner turns a state and observations into the leader's next commands, with reasons.
 // It also derives statuses and previews from them. DESIGN.md lists the file for each decision.
 //
-// The planner only proposes: topology.Apply checks each command. So it may change in any release.
-// It reads no clock, random source, file or network, and no map order reaches a result.
+// The planner only proposes commands, and topology.Apply checks each one. The planner's logic may therefore change in any
+// release without making voters diverge. It reads no clock, random source, file or network, and no result depends on map
+// iteration order.
 package planner
 
 import (
@@ -31,9 +32,9 @@ type planner struct {
 	draft     *draft
 
 	stages       *reflexStagePlanner
-	addresses    *addressPlanner
+	addresses    *floatingAddressPlanner
 	transfers    *transferPlanner
-	avoids       *avoidPlanner
+	avoids       *antiAffinityPlanner
 	recoveries   *recoveryPlanner
 	proofs       *testRestorePlanner
 	mirrors      *mirrorPlanner
@@ -57,9 +58,9 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	p := &planner{view: view, scheduler: sc, draft: d}
 
 	p.stages = &reflexStagePlanner{view, gate, d}
-	p.addresses = &addressPlanner{view, d}
+	p.addresses = &floatingAddressPlanner{view, d}
 	p.transfers = &transferPlanner{view, d}
-	p.avoids = &avoidPlanner{view, sc, d}
+	p.avoids = &antiAffinityPlanner{view, sc, d}
 	p.recoveries = &recoveryPlanner{view, gate, sc, d}
 	p.mirrors = &mirrorPlanner{view: view, gate: gate, draft: d}
 	p.proofs = &testRestorePlanner{view: view, draft: d}
@@ -125,7 +126,7 @@ func (p *planner) decide() Decision {
 			continue
 		}
 		if a.IsJob() {
-			p.jobs.nextRun(a)
+			p.jobs.beginOrPlaceRun(a)
 			p.jobs.deleteIfExpired(a)
 			continue
 		}
@@ -143,7 +144,7 @@ func (p *planner) decide() Decision {
 
 	p.moves.stopUnmovable()
 	p.addresses.plan()
-	p.draft.out.YieldsAddress = p.view.hostToYieldAddress()
+	p.draft.out.YieldsAddress = p.view.hostToReleaseIngressAddress()
 	p.leases.endLeases()
 	p.balance.plan()
 	return p.draft.decision()
@@ -157,21 +158,22 @@ type Decision struct {
 	Moves    []topology.Move
 	Unplaced []topology.Unplaced
 	Stays    []topology.Unplaced // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
-	Withheld []topology.Unplaced // copies that stay on lost hosts because of Held; the reasons have no changing numbers
-	Held     string              // why nothing is moved although a host seems lost; empty if moves are not held
-	Stages   []StageWait         // why staged reflexes wait
+	Withheld []topology.Unplaced // copies left on lost hosts while moves are blocked; each reason is a constant text
+	Held     string              // why the copies of a seemingly lost host are not moved; empty if nothing blocks that
+	Stages   []StageWait         // why the staged rollouts of new reflex rules are waiting
 	Balance  string              // the current rebalancing move, or why that move waits; empty if there is none
 	GateShut bool                // the failure gate is shut; pass it back in Observations
 	Calm     bool                // so few hosts are unhealthy that a shut failure gate will open after its delay
-	// The time until a shut gate opens if the mesh stays calm; 0 if the gate is open or the mesh is not calm.
+	// OpensIn is the time until a shut failure gate opens, if enough hosts stay healthy. It is 0 if the gate is open or Calm
+	// is false.
 	OpensIn time.Duration
 	Wake    time.Duration // decide again after this delay even if nothing changes; 0: no need
 
-	Rounds map[string][]topology.CopyRest // by holder: the stopped copies whose mirrors are due for a final update
+	Rounds map[string][]topology.CopyRest // stopped copies whose mirrors need a final update, by the mirror's host
 
 	YieldsAddress string // the cordoned host that is to give up the address of the ingress
 
 	Withdrawn []topology.CopyKey // ready copies that are about to be changed, and should get no new connections
 
-	updateWaits []topology.CopyKey // the copies in Unplaced that run, and whose update waits for update.min_ready
+	updateWaits []topology.CopyKey // entries of Unplaced that are running, but whose update is blocked by min_ready
 }

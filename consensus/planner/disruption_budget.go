@@ -8,8 +8,8 @@ import (
 
 // disruptionTally holds the counts that the disruption budget (S5) limits.
 type disruptionTally struct {
-	unhealthy        int // copies that are missing or not yet healthy; the planner causes at most parallel of them
-	changedUnhealthy int // copies that already have their change and are not healthy yet
+	unhealthy        int // copies missing or not yet healthy; the planner causes at most update.parallel
+	changedUnhealthy int // copies that the rollout has already updated, and that are not healthy yet
 	exposed          int // copies that have or will get the current version and are not healthy
 	outdated         int // copies still to be changed, except those that a user stopped
 	leaving          int // copies that are stopping for a move
@@ -52,7 +52,7 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 		}
 	}
 
-	if a.Rollout.Phase == topology.PhaseCanary { // proved canaries count too; a copy that a user stopped does not
+	if a.Rollout.Phase == topology.PhaseCanary { // in the canary phase healthy copies count too, but not those that a user stopped
 		t.exposed = 0
 		for _, c := range a.allCopies() {
 			if !c.isStoppedByUser() && !c.isExemptFromRolloutLimit() && (c.Version == a.Version || c.Leaving != "" && !c.healthy) {
@@ -86,7 +86,7 @@ func (a *appPlan) maxUnavailable() int {
 		return a.parallel
 	case a.isRollingBack() && slices.ContainsFunc(a.surge, func(c *copyPlan) bool { return c.healthy }):
 		return 0
-	case !a.trialActive() || a.awaitedJob != nil || a.surgeSlots() <= 0:
+	case !a.isTestingNewVersion() || a.awaitedJob != nil || a.wantedSurgeCopies() <= 0:
 		return a.parallel
 	case a.noSurgeCapacity:
 		return max(0, a.parallel-len(a.surge))
@@ -95,15 +95,16 @@ func (a *appPlan) maxUnavailable() int {
 	}
 }
 
-// isIgnoredByBudget reports whether the disruption budget ignores a copy, because a user stopped it or no host can run it. Such a
-// copy must not block a rollout. It may still count as exposed to the version on trial; see isExemptFromRolloutLimit.
+// isIgnoredByBudget reports whether the disruption budget ignores a copy, because a user stopped it or no host can run it.
+// Such a copy must not block a rollout. It may still count toward the limit of copies on an unproved version; see
+// isExemptFromRolloutLimit.
 func (c *copyPlan) isIgnoredByBudget() bool {
 	return c.isStoppedByUser() || c.noPlaceReason != "" || c.app.Spec.PerHost && !c.host.obs.Alive
 }
 
-// mayGiveCurrentVersion reports whether one more copy may get the app's current version. c is a leaving copy, which the tally
-// already counts, or nil for a new copy.
-func (a *appPlan) mayGiveCurrentVersion(c *copyPlan) bool {
+// mayAssignCurrentVersion reports whether the rollout's limits let one more copy get the app's current version. c is nil for a
+// new copy. Otherwise it is a copy that is moving, and so already counts toward the limit.
+func (a *appPlan) mayAssignCurrentVersion(c *copyPlan) bool {
 	if a.awaitedJob != nil {
 		return false
 	}
@@ -117,10 +118,10 @@ func (a *appPlan) mayGiveCurrentVersion(c *copyPlan) bool {
 	return !a.halted && !a.inBlueGreenTrial() && a.countDisruptions().exposed < allowed
 }
 
-// versionForNewCopy returns the version for a new copy: the current one, or the stable one if the
-// trial has reached its limit or waits for a job.
+// versionForNewCopy returns the version for a new copy, normally the current one. It returns the last stable version if the
+// rollout allows no more copies of the new version yet, or waits for a job.
 func (a *appPlan) versionForNewCopy() string {
-	if a.AwaitsData || a.mayGiveCurrentVersion(nil) {
+	if a.AwaitsData || a.mayAssignCurrentVersion(nil) {
 		return a.Version
 	}
 	return a.Stable

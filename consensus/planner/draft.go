@@ -13,17 +13,17 @@ type draft struct {
 	gate *failureGate
 
 	ops                   []placementOp
-	atomicOps             int                   // this many leading ops must be in one command, even beyond maxOps
-	homes                 []topology.Rehomed    // new homes for the data of group members that have no placement
+	atomicOps             int                   // number of ops at the start that must go into one command, even beyond maxOps
+	homes                 []topology.Rehomed    // new data hosts for the unplaced copies of a group that moves
 	rollouts              []topology.SetRollout // at most one for each app
 	runs                  []topology.RunRecord
 	expiredJobs           []string // finished jobs to delete
 	leaseEnds             []topology.EndLease
 	addresses             []topology.Grant
 	transfers             []topology.SetTransfer
-	mirrors               []topology.Command // changes of mirror holders, recoveries that the leader begins, and one-offs
+	mirrors               []topology.Command // commands that change mirror hosts, begin recoveries, or begin and end one-off runs
 	stages                []topology.SetStage
-	unfit                 []topology.UnfitHost // hosts on which replacements were given up
+	unfit                 []topology.UnfitHost // hosts on which an app's replacement copy has failed
 	expiredBalanceEntries []uint64             // entries of the rebalance budget whose time window has expired
 	failingHost           string               // the host that copies leave because they keep failing there
 	granted               map[string]bool      // apps and addresses whose lease this decision grants
@@ -47,10 +47,10 @@ func newDraft(view *meshView, gate *failureGate) *draft {
 // placementOp is one change of a placement, with the move that results from it.
 type placementOp struct {
 	put      *topology.Placement
-	grant    *topology.Grant  // the lease that comes with put
+	grant    *topology.Grant  // the singleton lease to grant together with the new placement; may be nil
 	remove   topology.CopyKey // the copy to remove, if put is nil
 	move     *topology.Move
-	transfer uint64 // the transfer that brought the copy's data
+	transfer uint64 // id of the transfer that brought the copy's data to its new host; 0 if none
 }
 
 // put changes the placement of c to next. reason explains a change of host.
@@ -96,7 +96,7 @@ func (d *draft) drop(a *appPlan, c *copyPlan) {
 	list := a.copyListFor(c.Placement)
 	*list = slices.DeleteFunc(*list, isDropped)
 	if i, stopped := slices.BinarySearch(a.StoppedCopies, c.N); stopped && !(c.host.MayStop && !c.Surge && len(a.copies) < a.want) {
-		entry := *a.AppEntry // clear the stopped mark, as Apply will
+		entry := *a.AppEntry // remove the copy from StoppedCopies in the view, as topology.Apply will in the state
 		entry.StoppedCopies = slices.Delete(slices.Clone(a.StoppedCopies), i, i+1)
 		a.AppEntry = &entry
 	}
@@ -107,7 +107,7 @@ func (d *draft) drop(a *appPlan, c *copyPlan) {
 // restartInPlace restarts a copy on its host, at a version that fits there.
 func (d *draft) restartInPlace(a *appPlan, c *copyPlan, version string) {
 	c.host.release(a, c.Placement)
-	next := a.needFor(c.Key(), version, c.Ports).placeOn(c.host, version)
+	next := a.placementNeedFor(c.Key(), version, c.Ports).placeOn(c.host, version)
 	c.host.reserve(a, c.Placement)
 	if version == c.Version {
 		next.Tried = c.Tried
@@ -118,8 +118,8 @@ func (d *draft) restartInPlace(a *appPlan, c *copyPlan, version string) {
 	d.put(a, c, next, "")
 }
 
-// leaseGrantFor returns the grant that has to come with a placement of a singleton;
-// nil if its host has the lease, or keeps the copy stopped.
+// leaseGrantFor returns the lease grant that must accompany the placement of a singleton. It returns nil for other apps, for
+// a stopped copy, and if the host already holds the lease.
 func (d *draft) leaseGrantFor(a *appPlan, next topology.Placement) *topology.Grant {
 	h := d.view.byName[next.Host]
 	if !a.Spec.Singleton || next.Stopped || a.holdsLease(h) {
@@ -172,8 +172,8 @@ func (d *draft) recordReplacementWithheld(c *copyPlan, why string) {
 	d.out.Withheld = append(d.out.Withheld, topology.Unplaced{Copy: c.Key(), Reason: "stays on " + c.Host + " although that is lost; " + why})
 }
 
-// withholdByFreeze records that a freeze keeps a copy on a lost host.
-func (d *draft) withholdByFreeze(c *copyPlan) {
+// recordBlockedByFreeze records that a freeze keeps a copy on a lost host.
+func (d *draft) recordBlockedByFreeze(c *copyPlan) {
 	d.recordReplacementWithheld(c, frozenWhy)
 	if d.out.Held == "" {
 		d.out.Held = "host " + c.Host + " is lost, and its copies stay: " + frozenWhy
@@ -224,10 +224,10 @@ func (d *draft) decision() Decision {
 		}
 	}
 
-	if list, lines := newCheckpoints(d.view.state, d.view.hosts), d.view.newLineages(); len(list)+len(lines) > 0 {
+	if list, lines := unrecordedDataCheckpoints(d.view.state, d.view.hosts), d.view.unrecordedDataLineages(); len(list)+len(lines) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.RecordData{Checkpoints: list, Lineages: lines}})
 	}
-	d.out.Rounds = d.view.finalMirrorRoundsByHolder()
+	d.out.Rounds = d.view.finalMirrorSyncsByHost()
 
 	for _, name := range d.expiredJobs {
 		d.out.Commands = append(d.out.Commands, topology.Command{DeleteApp: &topology.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})

@@ -10,11 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// movesStartFirst reports whether a drain starts a replacement before it stops a copy of the app. These apps stop first
-// instead: singletons and jobs, which never run twice; per-host apps and those with disconnect = keep, which are bound
-// to their hosts; and apps that use their copy numbers. While an app is being changed in another way, its copies move
-// at the pace of that change.
-func (a *appPlan) movesStartFirst() bool {
+// usesStartFirstMoves reports whether a move starts a replacement before it stops a copy of the app. It is false for singletons
+// and jobs, which never run twice. It is false for per-host apps and those with disconnect = keep, which are bound to their
+// hosts, and for apps that use their copy numbers. It is also false during a rollout or another change, whose pace the moves
+// then follow.
+func (a *appPlan) usesStartFirstMoves() bool {
 	return a.allowsReplacements() && a.replacesLost && len(a.StillUnfit()) < topology.MaxTried && !usesCopyNumber(a.Versions[a.Version])
 }
 
@@ -41,7 +41,7 @@ func usesCopyNumber(spec intent.App) bool {
 // startForDrain starts a replacement for a ready copy that is drained, evicted or moved by a
 // user. It returns false if the copy has to move stop-first instead.
 func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason string, t *disruptionTally) bool {
-	if !c.isAskedToLeave() || !c.ready || !a.movesStartFirst() {
+	if !c.isAskedToLeave() || !c.ready || !a.usesStartFirstMoves() {
 		return false
 	}
 
@@ -51,14 +51,14 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 	}
 
 	n, ok := p.needForReplacement(a)
-	if !ok || !a.mayAddReplacement() { // at the surge limit, the replacement that waits for a cordoned copy covers the gap
+	if !ok || !a.mayAddReplacement() { // at the surge limit, stop first: a cordoned copy's waiting replacement fills in
 		return false
 	}
 
 	n.goal = c.Goal
 	_, avoid := a.moveReason(c)
 	to := p.scheduler.choose(n)
-	if to == nil { // retry with the hosts that a stop-first move would accept too
+	if to == nil { // retry without excluding hosts where other copies failed, as a stop-first move does
 		n.avoidHosts = append(a.hostsClosedToReplacements(), avoid...)
 		to = p.scheduler.choose(n)
 	}
@@ -80,12 +80,12 @@ func (p *movePlanner) stopUnmovable() {
 				moving[a.copies[i].host] = true
 			}
 		}
-		for _, c := range a.sortSelectedLast(a.copies) {
+		for _, c := range a.sortPrimariesLast(a.copies) {
 			why := cmp.Or(c.stayReason, c.noPlaceReason)
 			held := c.noPlaceReason != "" && (a.frozen || p.gate.shut || c.host.obs.Alive)
 			switch {
 			case c.host.Drain != topology.DrainDraining || c.runEnded:
-			case a.Spec.PerHost: // trimPerHost removes it last
+			case a.Spec.PerHost: // removeSurplusPerHostCopies removes per-host copies after all others have left
 			case why == "" || held || c.changed || c.Leaving != "" && c.host.reporting:
 				moving[c.host] = true
 			default:
@@ -127,5 +127,5 @@ func (v *meshView) isDrained(h *hostPlan) bool {
 			return false
 		}
 	}
-	return h.reporting && h.orphans == 0 && v.finalMirrorRoundWaitReason(h) == ""
+	return h.reporting && h.orphans == 0 && v.finalMirrorSyncWaitReason(h) == ""
 }

@@ -17,23 +17,23 @@ const (
 	trafficCountsTimeout = 30 * time.Second
 )
 
-// trialTraffic sums the request and error counts of all ingress hosts for a version on trial.
-type trialTraffic struct {
+// newVersionTraffic sums the request and error counts of all ingress hosts for a version on trial.
+type newVersionTraffic struct {
 	requests, errors uint64
 
-	// The fields below cover only the ingress hosts whose counts the update waits for.
-	counted    time.Duration // the shortest time that the counts of a host cover
+	// The fields below ignore ingress hosts that are down or whose counts have timed out.
+	counted    time.Duration // the shortest period over which any ingress host has counted requests
 	age        time.Duration // the age of the oldest counts
-	silentHost string        // a host with no counts for this rollout attempt, or only old ones
+	silentHost string        // an ingress host whose counts for this rollout are missing or stale
 }
 
-// trialTrafficOf returns the request counts of an app's current version, or nil if max_error_rate does not apply now.
-func (v *meshView) trialTrafficOf(a *appPlan) *trialTraffic {
+// newVersionTrafficOf returns the request counts of an app's current version, or nil if max_error_rate does not apply now.
+func (v *meshView) newVersionTrafficOf(a *appPlan) *newVersionTraffic {
 	if !a.CountsErrors() {
 		return nil
 	}
 
-	t := &trialTraffic{counted: math.MaxInt64}
+	t := &newVersionTraffic{counted: math.MaxInt64}
 	for _, h := range v.hosts {
 		o, ok := h.obs.Trials[a.Spec.Name]
 		if ok = ok && o.Started == a.Rollout.Started; ok {
@@ -65,7 +65,7 @@ func (a *appPlan) exceedsErrorRate() bool {
 	return a.traffic != nil && a.traffic.errors > 0 && a.traffic.errorRate() > a.Spec.Update.MaxErrorRate
 }
 
-func (t *trialTraffic) errorRate() float64 { return float64(t.errors) / float64(t.requests) }
+func (t *newVersionTraffic) errorRate() float64 { return float64(t.errors) / float64(t.requests) }
 
 // errorRateFailureReason returns the failure reason for a version that has exceeded max_error_rate.
 func (a *appPlan) errorRateFailureReason() string {

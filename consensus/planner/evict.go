@@ -16,7 +16,7 @@ func Elsewhere(s *topology.State, obs topology.Observations, key topology.CopyKe
 			continue
 		}
 		c := a.copies[i]
-		n := a.needFor(key, c.Version, nil)
+		n := a.placementNeedFor(key, c.Version, nil)
 		n.moving, n.avoidHosts = true, c.hostsToAvoid()
 		if sc.choose(n) == nil {
 			return sc.refusal(n)
@@ -34,5 +34,5 @@ func (c *copyPlan) hostsToAvoid() []string {
 
 // isAskedToLeave reports whether a copy must leave its host because of a drain, an eviction, a user's move or place.avoid.
 func (c *copyPlan) isAskedToLeave() bool {
-	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != "" || c.mustYieldHostToRival()
+	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != "" || c.mustLeaveForAntiAffinity()
 }

@@ -34,7 +34,7 @@ func (sc *scheduler) explain(a *appPlan, key topology.CopyKey) []Verdict {
 		}
 	}
 
-	n := a.needFor(key, version, keep)
+	n := a.placementNeedFor(key, version, keep)
 	best := sc.choose(n)
 	list := make([]Verdict, 0, len(sc.view.hosts))
 	for _, h := range sc.view.hosts {

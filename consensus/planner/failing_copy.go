@@ -9,9 +9,9 @@ import (
 // forgetFailedHostsAfter is how long a copy has to work before the hosts that it failed on are forgotten.
 const forgetFailedHostsAfter = 10 * time.Minute
 
-// giveUpReason returns why a failing copy of a stable version should be tried on another host, or "". That is the case
+// failingCopyMoveReason returns why a failing copy of a stable version should be tried on another host, or "". That is the case
 // when restarts do not help and nothing suggests that the copy would fail everywhere.
-func (a *appPlan) giveUpReason(c *copyPlan) string {
+func (a *appPlan) failingCopyMoveReason(c *copyPlan) string {
 	ended := a.Rollout.Outcome == topology.OutcomeDone || a.Rollout.Outcome == topology.OutcomeRolledBack
 	if !ended && !a.isRollingBack() || !c.isBeyondLocalRepair() || a.KeepsData() || a.group != nil {
 		return ""
@@ -21,7 +21,7 @@ func (a *appPlan) giveUpReason(c *copyPlan) string {
 	}
 	for _, other := range a.copies {
 		if other.host != c.host && other.isFailing() {
-			return "" // a common cause: moving would not help
+			return "" // the app fails on another host too, so moving would not help
 		}
 	}
 	return keepsFailingReason(c.Host)
@@ -45,8 +45,8 @@ func (c *copyPlan) failedHosts() []string {
 	return c.Tried
 }
 
-// Moving failing copies off a host is a mesh-wide action, like an Evict. It costs one token of the action budget (S7)
-// per host, for any number of copies. The leader acts itself, so the token is charged to no host's permit.
+// Moving failing copies off a host is a mesh-wide action, like the Evict command. It costs one token of the action budget
+// (S7) per host, for any number of copies. The leader spends the token directly, without issuing a permit to a host.
 
 // budgetWhy is the reason shown for a copy whose move waits for a token of the action budget.
 const budgetWhy = "the mesh's budget of automatic actions is spent for now"

@@ -28,8 +28,8 @@ func newFailureGate(view *meshView) *failureGate {
 
 	g := &failureGate{}
 	g.shut, g.calm = evaluateFailureGate(len(view.hosts), unhealthy, view.obs)
-	// Hosts that fail together are not detected at the same instant. Late hosts do not
-	// shut the gate, but the copies of the first lost host wait until their state is clear.
+	// Hosts that fail together are not detected at the same instant. Hosts with late reports do not shut the gate yet. But
+	// if their failure would shut it, moves wait until those hosts prove healthy or unhealthy.
 	g.mayShut = !g.shut && (unhealthy+late)*10 > max(10, len(view.hosts)*3)
 	return g
 }
@@ -59,9 +59,9 @@ func evaluateFailureGate(hosts, unhealthy int, obs topology.Observations) (shut,
 	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, calm
 }
 
-// Gate evaluates the failure gate as Decide does. Followers call it, so that a new leader
-// knows how long the mesh has been calm. Followers get no reports, so Gate reads only Alive,
-// GateShut and CalmFor.
+// Gate reports whether the failure gate is shut, and whether few enough hosts are unhealthy for it to open (calm). Followers
+// call it, so that a new leader knows how long the mesh has been calm. Followers get no host reports, so unlike Decide it
+// reads only Alive, GateShut and CalmFor.
 func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
 	hosts, unhealthy := 0, 0
 	for e := range s.EachHost() {
@@ -73,7 +73,7 @@ func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
 	return evaluateFailureGate(hosts, unhealthy, obs)
 }
 
-// HostGate evaluates the failure gate for a host that knows only the size of the roster.
+// HostGate evaluates the failure gate from host counts alone, for a host that does not have the mesh's state.
 func HostGate(hosts, unhealthy int, shutBefore bool, calmFor time.Duration) (shut, calm bool) {
 	return evaluateFailureGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
 }
@@ -91,9 +91,9 @@ func (g *failureGate) reason() string {
 	return gateWhy
 }
 
-// withholdByGate records that the failure gate keeps copies on a lost host.
-func (d *draft) withholdByGate(lost *hostPlan, copies ...*copyPlan) {
-	if d.gate.shut { // the mayShut state is too brief to report
+// recordBlockedByFailureGate records that the failure gate keeps copies on a lost host.
+func (d *draft) recordBlockedByFailureGate(lost *hostPlan, copies ...*copyPlan) {
+	if d.gate.shut { // record no reason for each copy while the gate is undecided (mayShut), which is brief
 		for _, c := range copies {
 			d.recordReplacementWithheld(c, d.gate.reason())
 		}

@@ -19,8 +19,8 @@ type placementNeed struct {
 	key             topology.CopyKey
 	spec            intent.App     // the spec of the version to run
 	currentPorts    map[string]int // current ports, kept where possible
-	ports           []string       // names of the spec's ports that take a port of the host, in order
-	staticPortCount int            // how many of those ports are static
+	ports           []string       // sorted names of the spec's ports that need a port on the host
+	staticPortCount int            // how many of the needed host ports have a fixed number
 	moving          bool           // the copy stops on its current host first
 	avoidHosts      []string       // hosts to avoid, such as those where the copy kept failing
 	paced           bool           // skip hosts that are busy starting other copies
@@ -29,21 +29,21 @@ type placementNeed struct {
 	group           *groupPlan     // the group that the copy runs with; nil if there is none
 	goal            string         // the host to which a user moves the copy; empty if any host will do
 	mayStayOn       *hostPlan      // a host where the copy may stay despite place.avoid or a cordon; may be nil
-	ranking         *hostRanking   // presorted hosts, which save choose a pass over all hosts; may be nil
+	ranking         *hostRanking   // presorted hosts, so that the scheduler need not scan all of them; may be nil
 
 	lastResort bool // a cordoned host is acceptable
 
-	unknownFeatures map[featureCacheKey]string // cached results of unknownFeature
+	unknownFeatures map[featureCacheKey]string // cached results of featureUnsupportedBy
 }
 
-// featureCacheKey is the cache key of unknownFeature: the inputs that differ between hosts or calls for one copy.
+// featureCacheKey is the cache key of featureUnsupportedBy: the inputs that differ between hosts or calls for one copy.
 type featureCacheKey struct {
 	levelsBehind uint
 	hasHome      bool
 }
 
-// needFor returns the requirements of a copy at a version. currentPorts are reused where possible.
-func (a *appPlan) needFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementNeed {
+// placementNeedFor returns the requirements of a copy at a version. currentPorts are reused where possible.
+func (a *appPlan) placementNeedFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementNeed {
 	n := &placementNeed{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
 	if h, ok := a.Home(key.N); ok && a.KeepsData() {
 		n.home = &h
@@ -62,9 +62,9 @@ func (a *appPlan) needFor(key topology.CopyKey, version string, currentPorts map
 	return n
 }
 
-// unknownFeature names a feature of the copy that the host's older agent would ignore, or returns "". The result is
+// featureUnsupportedBy names a feature of the copy that the host's older agent would ignore, or returns "". The result is
 // cached for all hosts at one feature level, because HasLiteral encodes the whole spec.
-func (n *placementNeed) unknownFeature(h *hostPlan) string {
+func (n *placementNeed) featureUnsupportedBy(h *hostPlan) string {
 	if h.obs.LevelsBehind == 0 {
 		return ""
 	}
@@ -74,7 +74,7 @@ func (n *placementNeed) unknownFeature(h *hostPlan) string {
 	if !ok {
 		spec := n.spec
 		if spec.Volumes = n.app.Spec.Volumes; key.hasHome {
-			spec.Volumes = nil // a copy whose data is there already stays
+			spec.Volumes = nil // ignore volume features, so that a copy can stay with its existing data
 		}
 		name = h.obs.UnknownFeature(spec)
 		if n.unknownFeatures == nil {
@@ -96,7 +96,7 @@ type filter struct {
 // decides which refusal a user sees.
 var hostFilters = []filter{
 	{
-		check:   (*placementNeed).dataAllows,
+		check:   (*placementNeed).dataLocationAllows,
 		explain: func(n *placementNeed, _ *hostPlan) string { return "without its data, which is on " + n.home.Host },
 	}, {
 		check:   func(n *placementNeed, h *hostPlan) bool { return n.goal == "" || n.goal == h.Name },
@@ -126,15 +126,17 @@ var hostFilters = []filter{
 		check:   func(n *placementNeed, h *hostPlan) bool { return n.app.fit(h).refused == "" },
 		explain: func(n *placementNeed, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
 	}, {
-		check:   (*placementNeed).rivalsAllow,
-		explain: func(n *placementNeed, h *hostPlan) string { return "with " + n.app.rivalText(n.app.rivalOn(h), h) },
+		check: (*placementNeed).antiAffinityAllows,
+		explain: func(n *placementNeed, h *hostPlan) string {
+			return "with " + n.app.antiAffinityConflictText(n.app.antiAffinityConflictOn(h), h)
+		},
 	},
 }
 
 var capacityFilters = []filter{
 	{
 		check: func(n *placementNeed, h *hostPlan) bool {
-			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy whose data is there already stays
+			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy may stay on a worker that already has its data
 				return true
 			}
 			b, _ := n.app.Spec.Backup()
@@ -157,9 +159,9 @@ var capacityFilters = []filter{
 			return `without service addresses (an agent of an earlier release, or services = "off")`
 		},
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool { return n.unknownFeature(h) == "" },
+		check: func(n *placementNeed, h *hostPlan) bool { return n.featureUnsupportedBy(h) == "" },
 		explain: func(n *placementNeed, h *hostPlan) string {
-			return "with an agent of an earlier release, which knows no " + n.unknownFeature(h)
+			return "with an agent of an earlier release, which knows no " + n.featureUnsupportedBy(h)
 		},
 	}, {
 		check:   func(n *placementNeed, h *hostPlan) bool { return h.mountRefusal(n) == "" },
@@ -263,8 +265,8 @@ func (h *hostPlan) accepts(n *placementNeed) bool {
 	return h.hasCapacityFor(n)
 }
 
-// hasCapacityFor reports whether a host has the capacity for the copy, whatever the host's state. A host other than that
-// of the copy's group never has, so that the copy gets no new version there.
+// hasCapacityFor reports whether a host has the capacity for the copy, whatever the host's state. For a copy in a group of
+// co-located apps, only the group's host qualifies. That keeps a rollout from updating the copy in place on any other host.
 func (h *hostPlan) hasCapacityFor(n *placementNeed) bool {
 	if !n.groupAllows(h) {
 		return false
@@ -284,7 +286,8 @@ func (h *hostPlan) freeCPU() float64 { return h.obs.CPU - h.cpu + cpuTolerance }
 
 func (h *hostPlan) freeMemory() int64 { return max(0, h.obs.Memory-h.memory-h.orphanMemory) }
 
-// freeMemoryFor returns freeMemory plus the memory reserved for the copy's own orphan.
+// freeMemoryFor returns the host's memory that is available to a copy. That includes the memory still reserved for an
+// earlier process of the same copy (its orphan).
 func (h *hostPlan) freeMemoryFor(key topology.CopyKey) int64 {
 	own := int64(0)
 	if m := h.reservingOrphans[key]; m != nil {
@@ -328,7 +331,7 @@ func (sc *scheduler) refusal(n *placementNeed) string {
 	if n.home != nil {
 		return sc.dataWaitReason(n)
 	}
-	return "no host will do: " + sc.refusalExcept(n, nil)
+	return "no host will do: " + sc.whyOtherHostsRefuse(n, nil)
 }
 
 // currentHostRefusal returns why a copy's current host does not meet the requirements n.
@@ -339,12 +342,13 @@ func currentHostRefusal(a *appPlan, c *copyPlan, n *placementNeed) string {
 	return cmp.Or(why, "it does not fit")
 }
 
-// refusalExcept sums up why no host but own can have the copy.
-func (sc *scheduler) refusalExcept(n *placementNeed, own *hostPlan) string {
+// whyOtherHostsRefuse summarizes why the hosts refuse a copy. It leaves out own, the copy's current host, which may be nil.
+func (sc *scheduler) whyOtherHostsRefuse(n *placementNeed, own *hostPlan) string {
 	return sc.summarizeRefusals(own, func(h *hostPlan) string { return h.refusal(n) })
 }
 
-// summarizeRefusals counts the refusals of all hosts but own by reason, and formats them as one phrase.
+// summarizeRefusals counts the hosts by their reason for refusing, and formats the counts as one phrase. It skips the host
+// given as own.
 func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) string) string {
 	var order []string
 	times, asked := map[string]int{}, 0
@@ -360,13 +364,13 @@ func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) st
 		times[why]++
 	}
 
-	const most = 8 // reasons listed
+	const most = 8 // maximum number of distinct reasons to list
 	var b strings.Builder
 	switch asked {
 	case 0:
 		return "there is no other host"
 	case 1:
-		return onlyHostSentence(order[0], own != nil)
+		return singleHostRefusalText(order[0], own != nil)
 	}
 
 	fmt.Fprintf(&b, "of %d, ", asked)
@@ -383,8 +387,8 @@ func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) st
 	return b.String()
 }
 
-// onlyHostSentence turns a filter's explanation into a sentence about the only host, or the only other host.
-func onlyHostSentence(why string, other bool) string {
+// singleHostRefusalText turns a filter's explanation into a sentence about the only host, or the only other host.
+func singleHostRefusalText(why string, other bool) string {
 	subject := "the only host"
 	if other {
 		subject = "the only other host"

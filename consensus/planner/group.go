@@ -26,8 +26,8 @@ type groupPlan struct {
 	aboutToStop bool      // the group is about to stop, so no job run begins
 	stopping    bool      // the group is stopping for a move, so no other planner changes its copies
 
-	fits    map[*hostPlan]groupFit // cached results of refusal
-	holders []string               // the hosts of the group's mirrors; see mirrorPlanner.groupHolders
+	fits    map[*hostPlan]groupFit // by host: the cached reason why the host cannot take the group
+	holders []string               // the hosts of the group's mirrors; see mirrorPlanner.groupMirrorHosts
 }
 
 // groupFit caches why a host refuses a group, with the host's resource use at that time.
@@ -74,8 +74,8 @@ func (v *meshView) findGroups() {
 	}
 }
 
-// findCurrentHost returns the host on which a group runs. Apps without data that have just become a group may run on several
-// hosts. They gather on the host with the most copies among those that fit the whole group.
+// findCurrentHost returns the host on which a group runs. Apps without data that have only just formed a group may still run
+// on several hosts. Of those, it prefers a host that fits the whole group, and then the one with the most copies.
 func (g *groupPlan) findCurrentHost(v *meshView) *hostPlan {
 	if len(g.homes) > 0 {
 		return v.homeHost(&g.homes[0].Home)
@@ -113,11 +113,12 @@ func (g *groupPlan) copies() (list []*copyPlan) {
 	return list
 }
 
-// Surges reports whether the app may have surge copies. The owner of a network namespace may not,
-// because the apps that have joined it would not follow.
+// Surges reports whether the app may have surge copies. An app whose network namespace other apps share may not, because
+// they would stay in the old copy's namespace.
 func (a *appPlan) Surges() bool { return !a.ownsNamespace && a.App.Surges() }
 
-// BlueGreen reports whether the app proves new versions in a second set of copies.
+// BlueGreen reports whether the app is updated blue-green: a full second set of copies tests the new version before it takes
+// over.
 func (a *appPlan) BlueGreen() bool { return !a.ownsNamespace && a.App.BlueGreen() }
 
 // isGroupStopping reports whether the app's group is stopping for a move.
@@ -151,13 +152,12 @@ func (n *placementNeed) groupRefusal(h *hostPlan) string {
 	return n.group.refusal(h)
 }
 
-// refusal returns why a host cannot have all copies that the group is to run, or "". The text has the form of a
-// filter's explanation. Each member asks about each host, so the result is cached until the host's resource use
-// changes.
+// refusal returns why a host cannot take all copies of the group, or "". The text is worded like that of filter.explain.
+// Every member app checks every host, so the result is cached until the host's resource use changes.
 func (g *groupPlan) refusal(h *hostPlan) string {
 	fit, ok := g.fits[h]
 	if now := (groupFit{h.copies, h.cpu, h.memory, fit.why}); !ok || fit != now {
-		if now.why = g.fitRefusal(h, true); g.fits == nil {
+		if now.why = g.whyDoesNotFitOn(h, true); g.fits == nil {
 			g.fits = map[*hostPlan]groupFit{}
 		}
 		fit, g.fits[h] = now, now
@@ -165,15 +165,15 @@ func (g *groupPlan) refusal(h *hostPlan) string {
 	return fit.why
 }
 
-// fitRefusal returns why a host cannot have the group's placed copies, or "". If includeUnplaced is set, the copies
+// whyDoesNotFitOn returns why a host cannot have the group's placed copies, or "". If includeUnplaced is set, the copies
 // that are not placed yet must fit too.
-func (g *groupPlan) fitRefusal(h *hostPlan, includeUnplaced bool) string {
+func (g *groupPlan) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
 	trial := *h
 	trial.copiesByApp, trial.ports = map[string]int{}, maps.Clone(h.ports)
 
 	for _, a := range g.apps {
 		forMember := " for " + a.Spec.Name + " of " + g.String()
-		n := a.needForGroupMove(0, a.Version, nil)
+		n := a.placementNeedForGroupMove(0, a.Version, nil)
 		if why := firstRefusal(hostFilters, n, h); why != "" {
 			if a.fit(h).refused != "" {
 				why += forMember
@@ -193,9 +193,10 @@ func (g *groupPlan) fitRefusal(h *hostPlan, includeUnplaced bool) string {
 			}
 		}
 
-		// Each copy takes its resources on the trial host, so that the next one sees less capacity.
+		// Reserve each copy's resources on the scratch clone of the host, so that the next copy is checked against what is
+		// left.
 		for _, p := range coming {
-			n := a.needForGroupMove(p.N, p.Version, p.Ports)
+			n := a.placementNeedForGroupMove(p.N, p.Version, p.Ports)
 			if why := firstRefusal(capacityFilters, n, &trial); why != "" {
 				return why + forMember
 			}
@@ -218,10 +219,10 @@ func (a *appPlan) copiesToPlace() []int {
 	return nil
 }
 
-// needForGroupMove returns the requirements of a member's copy, without the ties to its current host, for a move of the whole
+// placementNeedForGroupMove returns the requirements of a member's copy, without the ties to its current host, for a move of the whole
 // group.
-func (a *appPlan) needForGroupMove(number int, version string, currentPorts map[string]int) *placementNeed {
-	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
+func (a *appPlan) placementNeedForGroupMove(number int, version string, currentPorts map[string]int) *placementNeed {
+	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
 	n.group, n.home, n.goal, n.moving = nil, nil, "", true
 	return n
 }
@@ -239,14 +240,14 @@ func (g *groupPlan) score(h *hostPlan) score {
 	return s
 }
 
-// bestOtherHost returns the best host for a group other than its current one, or nil. A member that fits nowhere does not
-// keep the others from moving.
+// bestOtherHost returns the best host for a group other than its current one, or nil. If no host has room for the group's
+// unplaced copies too, it settles for one that fits the placed copies.
 func (sc *scheduler) bestOtherHost(g *groupPlan) (best *hostPlan) {
 	for _, whole := range []bool{true, false} {
 		var least score
 		for _, h := range sc.view.hosts {
 			s := g.score(h)
-			if h != g.site && (best == nil || s.compare(least) < 0) && g.fitRefusal(h, whole) == "" {
+			if h != g.site && (best == nil || s.compare(least) < 0) && g.whyDoesNotFitOn(h, whole) == "" {
 				best, least = h, s
 			}
 		}
@@ -257,9 +258,9 @@ func (sc *scheduler) bestOtherHost(g *groupPlan) (best *hostPlan) {
 	return best
 }
 
-// otherHostRefusal summarizes why bestOtherHost has found no host.
-func (sc *scheduler) otherHostRefusal(g *groupPlan) string {
-	return sc.summarizeRefusals(g.site, func(h *hostPlan) string { return g.fitRefusal(h, false) })
+// whyOtherHostsRefuseGroup summarizes why bestOtherHost has found no host.
+func (sc *scheduler) whyOtherHostsRefuseGroup(g *groupPlan) string {
+	return sc.summarizeRefusals(g.site, func(h *hostPlan) string { return g.whyDoesNotFitOn(h, false) })
 }
 
 // groupWaitReason returns why a copy waits for the host of its group.
@@ -268,7 +269,7 @@ func (sc *scheduler) groupWaitReason(n *placementNeed) string {
 	switch {
 	case g.site == nil || len(g.homes) > 0 && !g.site.obs.Alive:
 		if n.home == nil {
-			n = g.member(g.homes[0].App).needFor(g.homes[0].Key(), g.member(g.homes[0].App).Version, nil)
+			n = g.member(g.homes[0].App).placementNeedFor(g.homes[0].Key(), g.member(g.homes[0].App).Version, nil)
 			return "needs the data of " + n.key.String() + " in its " + g.String() + ", and " + sc.dataWaitReason(n)
 		}
 		return sc.dataWaitReason(n)
@@ -300,15 +301,15 @@ func (sc *scheduler) groupStayReason(g *groupPlan) string {
 			return "app " + a.Spec.Name + " of its group says disconnect = keep, so the group waits for its host"
 		}
 	}
-	if slices.ContainsFunc(sc.view.hosts, func(h *hostPlan) bool { return h != g.site && (g.fitRefusal(h, false) == "" || g.mayFitSoon(h)) }) {
+	if slices.ContainsFunc(sc.view.hosts, func(h *hostPlan) bool { return h != g.site && (g.whyDoesNotFitOn(h, false) == "" || g.mayFitSoon(h)) }) {
 		return ""
 	}
-	return sc.otherHostRefusal(g)
+	return sc.whyOtherHostsRefuseGroup(g)
 }
 
 // mayFitSoon reports whether a host that refuses a group may take it shortly.
 func (g *groupPlan) mayFitSoon(h *hostPlan) bool {
-	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.needForGroupMove(0, a.Version, nil)) })
+	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.placementNeedForGroupMove(0, a.Version, nil)) })
 }
 
 // sortGroupsTogether reorders apps so that the members of each group follow its first member. One group then reserves all

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// groupPlanner moves groups of apps. All copies stop, and then one Place command puts them and their homes on the new
-// host. If a move is aborted before that, the other planners restart the copies where they are.
+// groupPlanner moves groups of apps that must share a host. All copies stop, and then one Place command assigns them and
+// their data to the new host. If a move is aborted before that, the other planners restart the copies where they are.
 type groupPlanner struct {
 	view      *meshView
 	gate      *failureGate
@@ -23,7 +23,7 @@ func (p *groupPlanner) plan() {
 			p.moveWithoutData(g)
 		} else if why := p.moveWithData(g); why != "" {
 			x := g.moves[0]
-			g.stopping = true // until the transfers are over
+			g.stopping = true // keep the other planners off the group until its transfers have ended
 			p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why)})
 		}
 	}
@@ -39,7 +39,7 @@ func (p *groupPlanner) moveWithoutData(g *groupPlan) {
 		to = p.scheduler.bestOtherHost(g)
 	}
 	if to == nil {
-		g.waitReason = "finds no other host: " + p.scheduler.otherHostRefusal(g)
+		g.waitReason = "finds no other host: " + p.scheduler.whyOtherHostsRefuseGroup(g)
 		return
 	}
 	if g.to = to; p.stopCopies(g, reason) {
@@ -47,7 +47,8 @@ func (p *groupPlanner) moveWithoutData(g *groupPlan) {
 	}
 }
 
-// leaveReason returns why a group must leave its host without data, or "". to is the target, or nil if any host will do.
+// leaveReason returns why a group must leave its host in a move that transfers no data, or "". The result to is the required
+// destination, or nil if any host will do.
 func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
 	site := g.site
 	switch {
@@ -55,10 +56,10 @@ func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
 		return "", nil
 	case slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }):
 		return "", nil
-	case g.goal != nil && g.fitRefusal(g.goal, false) == "" && (site.obs.Alive || p.isHostLost(g, site)):
+	case g.goal != nil && g.whyDoesNotFitOn(g.goal, false) == "" && (site.obs.Alive || p.isHostLost(g, site)):
 		return "a user moves its group to host " + g.goal.Name, g.goal
 	case site == nil || !site.obs.Alive:
-		return p.lossReason(g), nil
+		return p.hostLossMoveReason(g), nil
 	case len(g.homes) > 0 || !site.reporting:
 		return "", nil
 	case site.drainsForReboot:
@@ -82,8 +83,8 @@ func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
 	return "", nil
 }
 
-// lossReason returns why a group whose host is down or removed restarts on another host, or "" if the group waits.
-func (p *groupPlanner) lossReason(g *groupPlan) string {
+// hostLossMoveReason returns why a group whose host is down or removed restarts on another host, or "" if the group waits.
+func (p *groupPlanner) hostLossMoveReason(g *groupPlan) string {
 	runs := func(a *appPlan) bool {
 		return !a.Stopped && (len(a.copiesToPlace()) > 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }))
 	}
@@ -158,7 +159,7 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 	}
 	p.draft.markOpsAtomic()
 
-	// A singleton may run for as long as its lease is live.
+	// A singleton counts as possibly running until its lease has ended.
 	for _, a := range g.apps {
 		if a.Spec.Singleton && a.lease.live {
 			p.draft.wakeAfter(a.lease.left)
@@ -171,7 +172,7 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 // blockedByMinReady reports whether update.min_ready of a member forbids stopping the group, and records why. A recovery is a
 // repair, and is never blocked.
 func (p *groupPlanner) blockedByMinReady(g *groupPlan) bool {
-	if len(g.moves) > 0 && g.leadTransfer().Recovers() {
+	if len(g.moves) > 0 && g.templateTransfer().Recovers() {
 		return false
 	}
 	for _, a := range g.apps {
@@ -212,7 +213,8 @@ func (p *groupPlanner) hasOrphans(g *groupPlan) bool {
 	return false
 }
 
-// placeOnTarget places all copies of a stopped group on g.to, and moves its homes there.
+// placeOnTarget places all copies of a stopped group on the destination host g.to, and records that host as the location of
+// their data.
 func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 	transfers, placed := map[topology.CopyKey]uint64{}, map[topology.CopyKey]bool{}
 	for _, x := range g.moves {
@@ -228,7 +230,7 @@ func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 				continue
 			}
 			c.host.release(a, c.Placement)
-			next := a.needForGroupMove(c.N, c.Version, c.Ports).placeOn(g.to, c.Version)
+			next := a.placementNeedForGroupMove(c.N, c.Version, c.Ports).placeOn(g.to, c.Version)
 			c.host.reserve(a, c.Placement)
 			p.draft.put(a, c, next, reason)
 			p.draft.ops[len(p.draft.ops)-1].transfer, placed[c.Key()] = transfers[c.Key()], true
@@ -246,8 +248,8 @@ func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 	g.site = g.to
 }
 
-// moveWithData advances the move of a group with its data. Each home gets a transfer, the data is copied once while the
-// copies run, all copies stop, and the last writes are copied. It returns a reason if the move must be aborted.
+// moveWithData advances the move of a group with its data. First a transfer copies each member's data while the copies still
+// run. Then all copies stop, and a final pass copies the last writes. It returns a reason if the move must be aborted.
 func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 	to := p.view.byName[g.moves[0].To]
 	g.to, g.waitReason = to, "copies its data"
@@ -258,7 +260,7 @@ func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 		return why
 	}
 
-	// The copies run on until every home has a transfer that has finished its first pass.
+	// The copies keep running until the first copy pass has finished for the data of all members.
 	if !p.beginMissingTransfers(g) {
 		return ""
 	}
@@ -290,14 +292,14 @@ func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 	return ""
 }
 
-// leadTransfer returns the transfer that the other members' transfers are modelled on: a recovery if there is one, or else the
-// first.
-func (g *groupPlan) leadTransfer() topology.AppTransfer {
+// templateTransfer returns the transfer that serves as the template for those of the other group members: the first recovery if
+// there is one, or else the first transfer.
+func (g *groupPlan) templateTransfer() topology.AppTransfer {
 	return g.moves[max(0, slices.IndexFunc(g.moves, topology.AppTransfer.Recovers))]
 }
 
 func (g *groupPlan) moveReason() string {
-	switch x := g.leadTransfer(); {
+	switch x := g.templateTransfer(); {
 	case x.Recovers():
 		return x.Key().String() + " of its group starts from " + x.Source.String()
 	case x.Empty:
@@ -324,7 +326,7 @@ func (p *groupPlanner) abortReason(g *groupPlan) string {
 			return "host " + x.From + " has returned"
 		case holder != nil && !got.Done && p.isHostLost(g, holder):
 			return "host " + holder.Name + ", which has the mirror of " + x.Key().String() + ", is lost"
-		case !x.Recovers() && gone && !(x.Final && got.Done) && (from == nil || g.stopping || g.leadTransfer().Recovers() || g.mayStartElsewhere()):
+		case !x.Recovers() && gone && !(x.Final && got.Done) && (from == nil || g.stopping || g.templateTransfer().Recovers() || g.mayStartElsewhere()):
 			return "host " + x.From + " is lost"
 		case !x.Recovers() && !got.Done && g.member(x.App).lacksData(x.N):
 			return "the data of " + x.Key().String() + " is missing on " + x.From
@@ -341,7 +343,7 @@ func (p *groupPlanner) abortReason(g *groupPlan) string {
 	return ""
 }
 
-// isAllDataAvailable reports whether the home of each member answers and has its data.
+// isAllDataAvailable reports whether the data of every group member is present on a host that is alive.
 func (v *meshView) isAllDataAvailable(g *groupPlan) bool {
 	for _, h := range g.homes {
 		if !v.isDataAvailable(h.Home) {
@@ -351,7 +353,8 @@ func (v *meshView) isAllDataAvailable(g *groupPlan) bool {
 	return true
 }
 
-// mayStartElsewhere reports whether on_loss lets a group begin on another host by itself.
+// mayStartElsewhere reports whether the on_loss settings let a group restart on another host automatically, either empty or
+// from a mirror.
 func (g *groupPlan) mayStartElsewhere() bool {
 	return g.mayRestartWithoutData() || slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.Spec.BeginsFromMirror() })
 }
@@ -365,12 +368,13 @@ func (g *groupPlan) recoveryRefusal(to *hostPlan) string {
 	case to == g.site && to.obs.Alive:
 		return ""
 	}
-	return g.fitRefusal(to, false)
+	return g.whyDoesNotFitOn(to, false)
 }
 
-// beginMissingTransfers begins a transfer for each home of the group that lacks one, and reports whether all had one already.
+// beginMissingTransfers begins a data transfer for each copy in the group that still needs one. It returns true if none was
+// missing.
 func (p *groupPlanner) beginMissingTransfers(g *groupPlan) (complete bool) {
-	lead := g.leadTransfer()
+	lead := g.templateTransfer()
 	complete = true
 	for _, h := range g.homes {
 		if _, moves := p.view.state.Transfer(h.Key()); moves || h.IsOn(g.to.Host) {
@@ -384,7 +388,7 @@ func (p *groupPlanner) beginMissingTransfers(g *groupPlan) (complete bool) {
 			move.Source.Auto = lead.Source.Auto && move.Source.Holder.ID != 0
 		}
 		if why != "" {
-			g.waitReason = p.view.noSourceReason(h, why, g.to.Name)
+			g.waitReason = p.view.noRecoverySourceReason(h, why, g.to.Name)
 		} else if len(p.draft.mirrors) < maxOps {
 			move.App, move.N, move.Host, move.With = h.App, h.N, g.to.Name, lead.ID
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
@@ -393,8 +397,9 @@ func (p *groupPlanner) beginMissingTransfers(g *groupPlan) (complete bool) {
 	return complete
 }
 
-// recoverySource returns where a member gets its data when another member of its group is recovered: from its home,
-// from its mirror, or nowhere if it may start empty. If there is no source, it returns the reason.
+// recoverySource chooses the data source for a group member that must follow another member's recovery to a new host. It
+// prefers the host that has the member's data, then its newest mirror, then an empty start if that is allowed. If there is
+// no source, it returns the reason.
 func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.MoveCopy, why string) {
 	holder, newest := v.newestMirror(a, h)
 	switch {
@@ -411,26 +416,28 @@ func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.Mo
 	return move, why
 }
 
-// groupRecoveryBlocker returns why some member of a group has no data source to follow the recovery of another member, or "".
+// groupRecoveryBlocker returns why a group cannot follow a recovered copy to its new host, or "". The reason names a member
+// whose data is available from no source.
 func (v *meshView) groupRecoveryBlocker(g *groupPlan, recovered topology.CopyKey, to string) string {
 	for _, h := range g.homes {
 		if x, ok := v.state.Transfer(h.Key()); h.Key() == recovered || ok && x.To == to && x.Recovers() {
 			continue
 		}
 		if _, why := v.recoverySource(g.member(h.App), h.Home); why != "" {
-			return v.noSourceReason(h, why, to)
+			return v.noRecoverySourceReason(h, why, to)
 		}
 	}
 	return ""
 }
 
-func (v *meshView) noSourceReason(h topology.AppHome, why, to string) string {
+func (v *meshView) noRecoverySourceReason(h topology.AppHome, why, to string) string {
 	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
-	r.Stranded = false // --restore is for the whole group
+	r.Stranded = false // do not suggest --restore, which applies to the whole group
 	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 
-// RecoveryWaits returns the data that a copy's group would wait for if c, a result of Recovery, were committed; or "".
+// RecoveryWaits returns why the recovery c, as prepared by Recovery, would wait for the data of another app in the copy's
+// group. It returns "" if there would be no such wait.
 func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.MoveCopy) string {
 	if s.Group(c.App) == nil {
 		return ""
@@ -444,8 +451,8 @@ func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.Move
 	return ""
 }
 
-// groupMayFailOver reports whether all members of a group can follow a, which fails over to its mirror automatically.
-// Members that may start empty do so only together with a.
+// groupMayFailOver reports whether the whole group can move along when the app a fails over to its mirror automatically.
+// Members that may start without their data do so only as part of that failover.
 func (v *meshView) groupMayFailOver(g *groupPlan, a *appPlan) bool {
 	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }) && v.groupRecoveryBlocker(g, topology.CopyKey{App: a.Spec.Name}, "") == ""
 }
@@ -473,7 +480,7 @@ func groupStatus(decided, view *meshView) map[*topology.Group]*topology.GroupSta
 			st.To, st.Why, st.Bytes, st.Total = x.To, "", st.Bytes+got.Bytes, st.Total+got.Total
 		}
 		if g.goal != nil && decided.groups[i].to == nil {
-			st.Why = g.fitRefusal(g.goal, false)
+			st.Why = g.whyDoesNotFitOn(g.goal, false)
 		}
 		st.Why = cmp.Or(decided.groups[i].waitReason, st.Why)
 

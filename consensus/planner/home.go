@@ -6,7 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// hasDataText follows the name of a copy's home host in reasons. addDataDetails appends the size of the data.
+// hasDataText is the phrase in status messages such as "waits for h1, which has its data". addDataDetails searches for it to
+// insert the size of the data.
 const hasDataText = "which has its data"
 
 // homeHost returns the host that has the data of h, or nil if it was removed from the mesh.
@@ -17,8 +18,8 @@ func (v *meshView) homeHost(h *topology.Home) *hostPlan {
 	return nil
 }
 
-// strandedCopies returns the copies of an app that wait for data on a host that is no longer in the mesh.
-func (v *meshView) strandedCopies(a *appPlan) (keys []topology.CopyKey) {
+// copiesWithDataOnRemovedHost returns the copies of an app that wait for data on a host that is no longer in the mesh.
+func (v *meshView) copiesWithDataOnRemovedHost(a *appPlan) (keys []topology.CopyKey) {
 	for i, h := range a.Homes {
 		if h.Checkpoint.Filled != "" && v.homeHost(&a.Homes[i]) == nil && !a.BeginsWithout(h) {
 			keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: h.N})
@@ -27,12 +28,14 @@ func (v *meshView) strandedCopies(a *appPlan) (keys []topology.CopyKey) {
 	return keys
 }
 
-// dataAllows reports whether the copy's data allows it to run on a host.
-func (n *placementNeed) dataAllows(h *hostPlan) bool { return n.home == nil || n.home.IsOn(h.Host) }
+// dataLocationAllows reports whether the copy's data allows it to run on a host.
+func (n *placementNeed) dataLocationAllows(h *hostPlan) bool {
+	return n.home == nil || n.home.IsOn(h.Host)
+}
 
-// releaseLostHome lets a copy start on any host without its data, if the host with the data is lost and the app's volumes
+// allowEmptyStartIfHostLost lets a copy start on any host without its data, if the host with the data is lost and the app's volumes
 // allow an empty start.
-func (sc *scheduler) releaseLostHome(n *placementNeed) {
+func (sc *scheduler) allowEmptyStartIfHostLost(n *placementNeed) {
 	if n.home == nil || n.group != nil || !n.app.BeginsWithout(*n.home) {
 		return
 	}
@@ -109,7 +112,7 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return "its data is missing on " + x.From
 	}
 
-	n := a.needFor(c.Key(), c.Version, c.Ports)
+	n := a.placementNeedFor(c.Key(), c.Version, c.Ports)
 	n.home, n.moving, n.avoidHosts = nil, true, nil
 	if why := to.refusal(n); why != "" {
 		return "host " + x.To + " is ruled out: " + why
@@ -127,7 +130,7 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return ""
 	case !ready && x.Final && got.Why != "" && c.host.reporting:
 		return got.Why
-	case !ready && !x.Final && c.Leaving == "": // a user stopped the copy, and could restart it during the final pass
+	case !ready && !x.Final && c.Leaving == "": // mark a user-stopped copy as leaving, so that it cannot be started in the final pass
 		p.markLeaving(a, c, x)
 		return ""
 	case !ready && !x.Final:
@@ -146,7 +149,7 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 	return ""
 }
 
-// lacksData reports whether a volume of a copy is missing at its home.
+// lacksData reports whether a volume of copy n is missing on the host that should have it.
 func (a *appPlan) lacksData(n int) bool {
 	h, _ := a.Home(n)
 	return h.Checkpoint.Missing != ""
@@ -160,7 +163,7 @@ func (c *copyPlan) mayRunUnderLease() bool {
 // stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not delay a user's move of a
 // single copy, unless update.min_ready requires it.
 func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
-	if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || x.Paced && c.waitsForLowerRoleCopies(p.view.isTransferring) {
+	if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || x.Paced && c.mustWaitForSecondaries(p.view.isTransferring) {
 		return
 	}
 	t := a.countDisruptions()
@@ -183,8 +186,9 @@ func (v *meshView) isTransferring(c *copyPlan) bool {
 	return ok || c.app.group != nil && len(c.app.group.moves) > 0
 }
 
-// newCheckpoints returns the reported checkpoints that the state lacks.
-func newCheckpoints(s *topology.State, hosts []*hostPlan) (list []topology.CopyCheckpoint) {
+// unrecordedDataCheckpoints returns the data checkpoints that hosts have reported and the state has not recorded yet. A checkpoint
+// summarizes a copy's volumes as its host last saw them.
+func unrecordedDataCheckpoints(s *topology.State, hosts []*hostPlan) (list []topology.CopyCheckpoint) {
 	for _, host := range hosts {
 		for _, c := range host.obs.Checkpoints {
 			if h, ok := c.Advances(s); ok && h.IsOn(host.Host) && len(list) < maxOps {

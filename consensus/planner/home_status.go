@@ -42,7 +42,7 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 		d.Client = a.losesNothingIfEmptied(h)
 		d.Returns = sb.view.dataBeforeFailedDumpLoad(a, h).ID != ""
 
-		// The copy's own status explains how its data affects it.
+		// Add the effects of the data's condition to the reason in the copy's status.
 		for i, cs := range st.Copies {
 			if cs.ID != d.Copy {
 				continue
@@ -54,9 +54,9 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 					hint = sb.lostDataHostHint(a, h)
 				}
 				st.Copies[i].Why += hint
-				st.Copies[i].DataWait = addDataDetails(d, sb.scheduler.dataWaitReason(a.needFor(key, a.Version, nil)), sb.view.obs.Now) + hint
+				st.Copies[i].DataWait = addDataDetails(d, sb.scheduler.dataWaitReason(a.placementNeedFor(key, a.Version, nil)), sb.view.obs.Now) + hint
 			}
-			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // the copy's host does not know what other hosts keep
+			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // replace the host's advice, which cannot mention data kept on other hosts
 				st.Copies[i].Why = cause + sb.view.dataLossRemedies(a, h, h.Host).String()
 			}
 			if c := a.copyByNumber(h.N); c != nil && c.obs.LoadFailed && !d.Returns {
@@ -77,13 +77,14 @@ func (sb *statusBuilder) awaitsDataHost(a *appPlan, h topology.Home, cs topology
 	if home := sb.view.homeHost(&h); home != nil && home.obs.Alive || a.Stopped || a.BeginsWithout(h) {
 		return false
 	}
-	if _, moves := sb.view.state.Transfer(a.copyKey(h)); moves && a.lease.live { // the copy waits for the lease instead
+	if _, moves := sb.view.state.Transfer(a.copyKey(h)); moves && a.lease.live { // the status then names the lease as the reason, not the data's host
 		return false
 	}
 	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost
 }
 
-// addKeptData sets d.Kept to the best unused data of the copy, if the copy's own data is missing or may be incomplete.
+// addKeptData sets d.Kept to the best leftover data from which the copy could be restored. It does so only if the copy's own
+// data is unavailable or may be incomplete.
 func (sb *statusBuilder) addKeptData(a *appPlan, h topology.Home, d *topology.CopyData) {
 	has := sb.view.isDataAvailable(h)
 	if has && d.Loss == "" && h.Older == nil {
@@ -122,36 +123,36 @@ func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, 
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
 		if h := view.byName[host]; a.Spec.Name == key.App && a.group != nil && h != nil && h != a.group.site {
-			return a.group.fitRefusal(h, false)
+			return a.group.whyDoesNotFitOn(h, false)
 		}
 		i, ok := findCopy(a.copies, key.N)
 		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
-			return h.refusal(a.needForMove(a.copies[i]))
+			return h.refusal(a.placementNeedForMove(a.copies[i]))
 		}
-		if a.Spec.Name == key.App && !ok && topology.Barred(s, key.App, host) { // only its data would move
+		if a.Spec.Name == key.App && !ok && topology.Barred(s, key.App, host) { // the copy is not placed, so only its data would move
 			return "refused by " + optInRule
 		}
 	}
 	return ""
 }
 
-// needForMove returns what a copy requires of a host that it moves to. Neither the host that has its data nor an earlier
+// placementNeedForMove returns what a copy requires of a host that it moves to. Neither the host that has its data nor an earlier
 // destination restricts the choice.
-func (a *appPlan) needForMove(c *copyPlan) *placementNeed {
-	n := a.needFor(c.Key(), c.Version, c.Ports)
+func (a *appPlan) placementNeedForMove(c *copyPlan) *placementNeed {
+	n := a.placementNeedFor(c.Key(), c.Version, c.Ports)
 	n.home, n.goal, n.moving = nil, "", true
 	return n
 }
 
-// Evacuation chooses new hosts for the copies that their data binds to a host, and explains why some find none. It
-// chooses no host that would then have more copies of an app than its quorum can lose.
+// Evacuation chooses new hosts for the copies that have their data on the given host, and explains why some must stay. It
+// chooses no destination that would end up with so many copies of an app that its loss breaks the app's quorum.
 func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := newMeshView(s, obs)
 	return (&scheduler{view, newFailureGate(view)}).evacuate(view.byName[host], false)
 }
 
-// evacuate implements Evacuation for host own. With mayCrowd, a target may get more copies than an app's quorum can
-// lose.
+// evacuate chooses new hosts for the copies that have their data on the host own; see Evacuation. If mayCrowd is true, a
+// destination may get so many copies of an app that its loss would break the app's quorum.
 func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := sc.view
 
@@ -161,11 +162,11 @@ func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.Mo
 		}
 		key, to := g.homes[0].Key(), sc.bestOtherHost(g)
 		if to == nil {
-			stay = append(stay, topology.Unplaced{Copy: key, Reason: "no host will do for its " + g.String() + ": " + sc.otherHostRefusal(g)})
+			stay = append(stay, topology.Unplaced{Copy: key, Reason: "no host will do for its " + g.String() + ": " + sc.whyOtherHostsRefuseGroup(g)})
 			continue
 		}
 		for _, c := range g.copies() {
-			to.reserve(c.app, c.app.needForGroupMove(c.N, c.Version, c.Ports).placeOn(to, c.Version))
+			to.reserve(c.app, c.app.placementNeedForGroupMove(c.N, c.Version, c.Ports).placeOn(to, c.Version))
 		}
 		for _, a := range g.apps {
 			a.dataTarget = to
@@ -173,7 +174,7 @@ func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.Mo
 		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
 	}
 
-	// A copy that need not share a host with other apps gets a destination host of its own.
+	// Outside of groups, choose a destination for each copy separately.
 	for _, a := range view.apps {
 		if !a.KeepsData() || a.Spec.PerHost || a.group != nil || own == nil {
 			continue
@@ -182,7 +183,7 @@ func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.Mo
 			if c.host != own || view.isTransferring(c) {
 				continue
 			}
-			n := a.needForMove(c)
+			n := a.placementNeedForMove(c)
 			n.avoidHosts = []string{own.Name}
 			to := sc.choose(n)
 			if to == nil {

@@ -9,16 +9,15 @@ import (
 
 // SettingsDecision is the result of RollSettings.
 type SettingsDecision struct {
-	Give  *topology.GiveSettings // nil: nothing is to be committed now
-	Waits map[string]string      // by host that has yet to apply its host blocks: the reason why it waits
+	Give  *topology.GiveSettings // the command to commit now, or nil
+	Waits map[string]string      // why each host that has yet to apply its changed settings is waiting
 }
 
-// RollSettings decides which host applies its changed host blocks (its declared settings) next. That restarts the
-// host's agent, so hosts take turns: the leader after the other hosts, and workers last. A host that does not come
-// back keeps the turn, so that no other follows it. Workers are not trusted, so a worker's turn blocks only other
-// workers.
+// RollSettings decides which host applies its changed settings (its host blocks) next. Applying them restarts the host's
+// agent, so hosts take turns: the leader after the other hosts, and workers last. If a host does not come back, its turn
+// never ends, which protects the remaining hosts. Workers are not trusted, so a worker's turn blocks only other workers.
 //
-// voters returns Observations.Voters.
+// The function voters supplies Observations.Voters. It is called only while some host's settings are due or being applied.
 func RollSettings(s *topology.State, obs topology.Observations, voters func() map[string]bool) (d SettingsDecision) {
 	turn := topology.SettingsTurn(s)
 	var due []string
@@ -36,10 +35,10 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 	view := newMeshView(s, obs)
 	held := view.settingsBlockedReason()
 
-	// The current turn ends when its host is back.
+	// A host's turn to apply its settings ends once its agent has restarted.
 	if h := view.byName[turn]; h != nil {
 		dueAgain, why := slices.Contains(due, turn), view.restartPendingReason(h)
-		if obs.Settled && (why == "" || dueAgain && !h.reporting) { // corrected settings may bring the host back
+		if obs.Settled && (why == "" || dueAgain && !h.reporting) { // a silent host gets newer settings at once, because they may bring it back
 			d.Give = &topology.GiveSettings{Host: turn, Done: why == ""}
 		}
 		d.Waits[turn] = cmp.Or(why, "it is done")
@@ -63,7 +62,7 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 	return d
 }
 
-// settingsBlockedReason returns why no host may apply its host blocks now, or "".
+// settingsBlockedReason returns why no host may apply its changed settings now, or "".
 func (v *meshView) settingsBlockedReason() string {
 	switch m := v.state.Maintenance(); {
 	case !v.obs.Settled:
@@ -76,7 +75,7 @@ func (v *meshView) settingsBlockedReason() string {
 	return ""
 }
 
-// restartPendingReason returns why a host has not finished the agent restart that applies its host blocks, or "".
+// restartPendingReason returns why a host has not finished the agent restart that applies its changed settings, or "".
 func (v *meshView) restartPendingReason(h *hostPlan) string {
 	answers, votes := v.obs.Voters[h.Name]
 	switch r := h.obs.Settings; {
@@ -102,7 +101,7 @@ func (v *meshView) agentRestartRisk(h *hostPlan) string {
 	case len(v.state.AssignmentsOf(h.Name).OneOffs) > 0:
 		return "it runs a command of ganglion run"
 	}
-	return cmp.Or(v.transferReason(h.Name), v.quorumRisk(h.Name))
+	return cmp.Or(v.activeTransferWaitReason(h.Name), v.quorumRisk(h.Name))
 }
 
 func (h *hostPlan) isBackingUp() (running bool) {

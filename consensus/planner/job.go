@@ -56,8 +56,9 @@ func (a *appPlan) currentRunCopy() *copyPlan {
 	return nil
 }
 
-// recordRunEnd records the end of the run and returns true if the host reports the end, or if the host is lost and no
-// retry is allowed. Any generation of the run counts, because the copy may have ended just as it was moved or stopped.
+// recordRunEnd records the end of a job's run, and reports whether it has ended. A run ends when its host reports so, or
+// when the host is lost and no retry is allowed. A success counts even if it is reported for an earlier placement of the
+// run, because the copy may have finished just as it was moved or stopped.
 func (p *jobPlanner) recordRunEnd(a *appPlan, c *copyPlan) bool {
 	r := topology.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow(), Host: c.Host, Why: topology.Clip(c.obs.Why)}
 	switch {
@@ -94,14 +95,14 @@ func (p *jobPlanner) finishRunMove(a *appPlan, c *copyPlan) {
 	case c.leaveReason() == "" && c.fitsInPlace(c.Version):
 		p.draft.restartInPlace(a, c, c.Version)
 	case c.isConfirmedStopped() && !p.moves.placeOnNewHost(a, c, c.Version):
-		p.moves.restartOnOldHost(a, c, a.needFor(c.Key(), c.Version, c.Ports))
+		p.moves.restartOnOldHost(a, c, a.placementNeedFor(c.Key(), c.Version, c.Ports))
 	}
 }
 
-// nextRun begins a run that is due or requested, and places or moves the current run.
-func (p *jobPlanner) nextRun(a *appPlan) {
-	if a.AwaitsData && !a.hasCopyNumber(0) && !p.draft.isFull() { // the stopped copy receives the files
-		n := a.needFor(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
+// beginOrPlaceRun begins a run that is due or requested, and places or moves the current run.
+func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
+	if a.AwaitsData && !a.hasCopyNumber(0) && !p.draft.isFull() { // place a stopped copy, so that apply --copy-data can fill its volumes
+		n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
 		if target, why := p.placements.chooseHost(n); target != nil {
 			p.draft.add(a, n.placeOn(target, a.Version))
 		} else {
@@ -142,7 +143,7 @@ func (p *jobPlanner) nextRun(a *appPlan) {
 		if c.host.Drain != topology.DrainNone {
 			c.stayReason = p.scheduler.noOtherHostReason(a, c)
 		}
-		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.needFor(c.Key(), c.Version, c.Ports)))
+		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementNeedFor(c.Key(), c.Version, c.Ports)))
 	}
 }
 
@@ -172,8 +173,8 @@ func (p *jobPlanner) beginRun(a *appPlan, r topology.RunRecord, before topology.
 	p.draft.runs = append(p.draft.runs, r)
 }
 
-// clockSkew is the tolerated difference between the clocks of two leaders. Within it, a due time that is recorded as
-// handled stays handled.
+// clockSkew is the tolerated difference between the clocks of two successive leaders. A new leader whose clock is behind by
+// at most this much does not repeat a scheduled run.
 const clockSkew = 3 * time.Hour
 
 // cronCheckedUntil returns the time up to which the schedule's due times have been handled. invalid is true if the
@@ -184,7 +185,8 @@ func (a *appPlan) cronCheckedUntil(sched cron.Schedule, now time.Time) (from tim
 	if ahead := from.Sub(now); ahead > clockSkew && (ahead > maxRunLateness || sched.Next(now).Before(from)) {
 		return now, true
 	}
-	// A time recorded while the clock was behind must not repeat a run of a later due time.
+	// Job.From may have been recorded while the clock was behind. Advance it to the due times of the recorded runs, so that
+	// they are not repeated.
 	for _, due := range []int64{a.Job.Run.Due, a.Job.Last.Due} {
 		if d := timeFromUnix(due); !d.After(now) {
 			from = latest(from, d)
@@ -203,7 +205,8 @@ func (p *jobPlanner) beginScheduledRun(a *appPlan, r topology.RunRecord) bool {
 	sched, now := a.Schedule(), p.view.obs.Now
 	r.Schedule = a.Spec.Schedule
 	if a.Job.Schedule != a.Spec.Schedule {
-		// A schedule counts from when it is first seen, or seen again after a stop.
+		// Due times count only from the moment when the planner first sees the schedule, or sees it again after the job was
+		// stopped.
 		r.From = now.Unix()
 		if a.Job.Schedule == "" {
 			r.From = max(r.From, a.Job.From)
@@ -305,7 +308,7 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 		return
 	}
 
-	n := a.needFor(key, a.Job.Run.Version, keep)
+	n := a.placementNeedFor(key, a.Job.Run.Version, keep)
 	target, why := p.placements.chooseHost(n)
 	if target == nil {
 		p.draft.recordUnplaced(key, why)

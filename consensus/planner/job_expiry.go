@@ -32,7 +32,7 @@ func (a *appPlan) expiresAt() time.Time {
 	return timeFromUnix(run.Ended).Add(a.Spec.TTLAfterFinished.Std())
 }
 
-// firstDependent returns the name of the first app that starts after a, or "".
+// firstDependent returns the name of the first app that lists the given app in Spec.After, or "".
 func (v *meshView) firstDependent(a *appPlan) string {
 	for _, other := range v.apps {
 		if slices.Contains(other.Spec.After, a.Spec.Name) {

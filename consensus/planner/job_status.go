@@ -37,7 +37,7 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 			ID: topology.CopyKey{App: a.Spec.Name}.String(), Version: a.Job.Run.Version, State: topology.CopyPending,
 			Ports: map[string]int{}, Why: cmp.Or(why, cmp.Or(held, "waiting to be placed")),
 		})
-		n := a.needFor(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
+		n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
 		if cs := &st.Copies[0]; len(sb.view.orphans[n.key]) == 0 {
 			if cs.NoPlace = sb.scheduler.noHostReason(n, nil); cs.NoPlace != "" {
 				cs.WaitsFor = sb.scheduler.suitableUnavailableHost(n)
@@ -96,7 +96,7 @@ func (a *appPlan) skippedRuns() (n int) {
 	}
 	sched, settled := a.Schedule(), timeFromUnix(jobState.From)
 	if !sched.Next(settled.Add(-time.Second)).Equal(settled) {
-		return 0 // From is the time at which the schedule was changed
+		return 0 // Job.From is not a due time, so it marks a schedule change and not a skipped run
 	}
 	for due := sched.Next(timeFromUnix(jobState.Run.Began)); !due.IsZero() && !due.After(settled) && n < maxSkipped; due = sched.Next(due) {
 		n++
@@ -157,9 +157,9 @@ func (a *appPlan) hasPendingRun() bool {
 	return a.RestartAt > a.Job.Run.Index || a.Spec.Once && a.Job.Run.Version != a.Version
 }
 
-// jobState returns a job's state and reason. A one-shot is steady once it is done. A schedule
-// is steady if its last run did not fail, and its current run has a place and blocks no due
-// run. unplaced is the reason why the run has no place.
+// jobState returns a job's state and reason. A one-shot job is steady once it has succeeded. A scheduled job is steady
+// unless its last run failed, or its current run finds no host or has caused due runs to be skipped. unplaced is the reason
+// why the run finds no host.
 func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time) (topology.AppState, string) {
 	run, active := a.Job.Run, a.Job.Active()
 	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version || active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version

@@ -52,12 +52,12 @@ func (v *meshView) listKeptData(wanted func(topology.CopyKey) bool) (list []topo
 	return list
 }
 
-// keptDataOf returns the unused data of copy n, or of all copies if n is negative, that the mesh may offer for a restore.
-// The data's host must be alive, and must not be a worker unless the app names it.
+// keptDataOf returns the leftover data of copy n that the mesh may offer for a restore. A negative n means all copies. It
+// omits data on dead hosts, and on workers that the app's placement does not name.
 func (v *meshView) keptDataOf(spec intent.App, n int) []topology.KeptData {
 	list := v.listKeptData(func(key topology.CopyKey) bool { return key.App == spec.Name && (n < 0 || key.N == n) })
 	return slices.DeleteFunc(list, func(k topology.KeptData) bool {
-		return !v.byName[k.Host].obs.Alive || v.byName[k.Host].Worker && !namesHost(spec, k.Host)
+		return !v.byName[k.Host].obs.Alive || v.byName[k.Host].Worker && !placementNamesHost(spec, k.Host)
 	})
 }
 
@@ -108,7 +108,8 @@ func keptSizeText(k topology.KeptData, now time.Time) string {
 	return topology.DataSize(k.Bytes) + ", written " + topology.Ago(now.Sub(k.Written))
 }
 
-// dataLossRemedies returns the ways to start a copy on host when the data at its home is unavailable.
+// dataLossRemedies returns a user's options for starting a copy on the given host when the copy's own data is unavailable,
+// such as a mirror or a backup.
 func (v *meshView) dataLossRemedies(a *appPlan, h topology.Home, host string) topology.Remedies {
 	_, newest := v.newestMirror(a, h)
 	r := topology.Remedies{
@@ -125,8 +126,8 @@ func (v *meshView) dataLossRemedies(a *appPlan, h topology.Home, host string) to
 	return r
 }
 
-// dataLossRemedies is that of meshView with a suggested host: the holder of the newest mirror, or another host that
-// takes the copy.
+// dataLossRemedies returns a user's options for starting a copy whose data is unavailable. Unlike meshView.dataLossRemedies
+// it also suggests a host: the one with the newest mirror, or another that takes the copy.
 func (sc *scheduler) dataLossRemedies(a *appPlan, h topology.Home) topology.Remedies {
 	r := sc.view.dataLossRemedies(a, h, "")
 	if holder, _ := sc.view.newestMirror(a, h); r.Rejoins || r.Client {
@@ -137,7 +138,8 @@ func (sc *scheduler) dataLossRemedies(a *appPlan, h topology.Home) topology.Reme
 	return r
 }
 
-// RemediesFor returns the ways to start a copy on host when the data at its home is unavailable.
+// RemediesFor returns a user's options for starting a copy on the given host when the copy's own data is unavailable, such
+// as a mirror or a backup.
 func RemediesFor(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) topology.Remedies {
 	view := newMeshView(s, obs)
 	a := view.app(key.App)

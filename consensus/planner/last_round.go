@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// writesStoppedReport returns the report of a copy's home host on when writes to the data stopped, if there is such a
-// report.
+// writesStoppedReport returns since when a copy's data is no longer being written, as reported by the host that has the
+// data. ok is false if there is no such report.
 func (v *meshView) writesStoppedReport(a *appPlan, h topology.Home) (rest topology.CopyRest, ok bool) {
 	if home := v.homeHost(&h); home != nil && home.reporting && h.Checkpoint.Missing == "" {
 		if i := slices.IndexFunc(home.obs.Rests, func(r topology.CopyRest) bool { return r.Copy == a.copyKey(h) }); i >= 0 {
@@ -17,25 +17,25 @@ func (v *meshView) writesStoppedReport(a *appPlan, h topology.Home) (rest topolo
 	return rest, false
 }
 
-// holdersDueFinalMirrorRound returns the holders that have yet to try to update their mirror since the copy stopped. A
-// holder without a complete mirror does not count, because its first update may take hours.
-func (v *meshView) holdersDueFinalMirrorRound(a *appPlan, h topology.Home) (holders []string, rest topology.CopyRest) {
+// hostsNeedingFinalMirrorSync returns the hosts that mirror a stopped copy and have not tried to update their mirror since it
+// stopped. It omits hosts without a complete mirror, because a first update may take hours.
+func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, h topology.Home) (holders []string, rest topology.CopyRest) {
 	rest, ok := v.writesStoppedReport(a, h)
 	for _, x := range h.Holders {
-		host, o := v.byName[x.Host], v.mirrorOn(x.Host, a, h)
-		if ok && host.reporting && host.supportsLevel(topology.LineageLevel) && o.Taken != 0 && o.Taken <= rest.Since && o.Served != rest.Since {
+		host, o := v.byName[x.Host], v.mirrorReportFrom(x.Host, a, h)
+		if ok && host.reporting && host.supportsFeatureLevel(topology.LineageLevel) && o.Taken != 0 && o.Taken <= rest.Since && o.Served != rest.Since {
 			holders = append(holders, x.Host)
 		}
 	}
 	return holders, rest
 }
 
-// finalMirrorRoundsByHolder returns, by holder, the stopped copies whose mirrors are due for a final update
-// (Decision.Rounds).
-func (v *meshView) finalMirrorRoundsByHolder() (rounds map[string][]topology.CopyRest) {
+// finalMirrorSyncsByHost returns the stopped copies whose mirrors are due for a final update, keyed by the mirror's host.
+// The result becomes Decision.Rounds.
+func (v *meshView) finalMirrorSyncsByHost() (rounds map[string][]topology.CopyRest) {
 	for _, a := range v.apps {
 		for _, h := range a.Homes {
-			holders, rest := v.holdersDueFinalMirrorRound(a, h)
+			holders, rest := v.hostsNeedingFinalMirrorSync(a, h)
 			for _, host := range holders {
 				if rounds == nil {
 					rounds = map[string][]topology.CopyRest{}
@@ -47,13 +47,13 @@ func (v *meshView) finalMirrorRoundsByHolder() (rounds map[string][]topology.Cop
 	return rounds
 }
 
-// finalMirrorRoundWaitReason returns a reason while a mirror lacks the last writes of a stopped copy on the host, and ""
+// finalMirrorSyncWaitReason returns a reason while a mirror lacks the last writes of a stopped copy on the host, and ""
 // otherwise.
-func (v *meshView) finalMirrorRoundWaitReason(host *hostPlan) string {
+func (v *meshView) finalMirrorSyncWaitReason(host *hostPlan) string {
 	for _, rest := range host.obs.Rests {
 		if a := v.app(rest.Copy.App); a != nil {
 			h, _ := a.Home(rest.Copy.N)
-			if holders, _ := v.holdersDueFinalMirrorRound(a, h); len(holders) > 0 && h.IsOn(host.Host) {
+			if holders, _ := v.hostsNeedingFinalMirrorSync(a, h); len(holders) > 0 && h.IsOn(host.Host) {
 				return "the mirror of " + rest.Copy.String() + " on " + holders[0] + " lacks its last writes"
 			}
 		}

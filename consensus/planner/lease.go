@@ -11,12 +11,12 @@ import (
 // lease is the planner's view of a lease.
 type lease struct {
 	topology.Lease
-	exists  bool          // a lease exists, live or over
-	live    bool          // the holder may run the copy, and nobody else may
+	exists  bool          // the state has a lease record, whether still valid or ended
+	live    bool          // the lease is valid, so only the host that holds it may run the copy
 	expired bool          // the lease expired without being released
 	left    time.Duration // the time until a live lease expires
-	// showTimeLeft is set if reasons include the time left. The reasons of a decision omit it, because each new text emits
-	// an event.
+	// showTimeLeft adds the lease's remaining time to wait messages. Only Status sets it: in a decision, every change of a
+	// message would emit an event.
 	showTimeLeft bool
 }
 
@@ -113,7 +113,7 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 			return noLeaseNeeded
 		}
 		if !c.host.obs.Alive && a.KeepsData() && !a.Spec.BeginsEmpty() && !p.view.isTransferring(c) {
-			return "waits for " + c.Host + ", " + hasDataText // the end of the lease changes nothing
+			return "waits for " + c.Host + ", " + hasDataText // the copy cannot move even after the lease ends, so name the data as the reason
 		}
 		why := leaseWaitReason(a)
 		if !c.host.obs.Alive {
@@ -121,11 +121,11 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 		}
 		return why
 	case l.expired && a.frozen && !c.host.obs.Alive:
-		p.draft.withholdByFreeze(c)
-		return noLeaseNeeded // the reason is recorded above
+		p.draft.recordBlockedByFreeze(c)
+		return noLeaseNeeded // recordBlockedByFreeze has already recorded the reason
 	case l.expired && p.gate.blocksMoves():
-		p.draft.withholdByGate(c.host, c)
-		return noLeaseNeeded // the reason is recorded above
+		p.draft.recordBlockedByFailureGate(c.host, c)
+		return noLeaseNeeded // recordBlockedByFailureGate has already recorded the reason
 	case !l.exists && !(c.host.reporting && c.host.upToDate && c.isConfirmedStopped()):
 		return "waiting for " + c.Host + " to stop what it runs without a lease"
 	case !l.exists:
@@ -172,10 +172,10 @@ func findCopyOnHost(a *appPlan, n int, h *hostPlan) (*copyPlan, bool) {
 // regrant grants a new lease for a copy on the best host. A leaving copy that no other host
 // takes restarts on its old host.
 func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
-	n := a.needFor(c.Key(), c.Version, c.Ports)
-	if p.scheduler.releaseLostHome(n); c.Leaving != "" {
+	n := a.placementNeedFor(c.Key(), c.Version, c.Ports)
+	if p.scheduler.allowEmptyStartIfHostLost(n); c.Leaving != "" {
 		n.avoidHosts = c.Tried
-	} else if !c.mustYieldHostToRival() {
+	} else if !c.mustLeaveForAntiAffinity() {
 		n.mayStayOn = c.host
 	}
 
@@ -211,7 +211,7 @@ func (p *leasePlanner) placementWaitReason(a *appPlan) string {
 		return leaseWaitReason(a)
 	case l.expired && p.gate.blocksMoves():
 		if h := p.view.byName[l.Host]; h != nil {
-			p.draft.withholdByGate(h)
+			p.draft.recordBlockedByFailureGate(h)
 		}
 		if p.gate.shut && p.gate.calm {
 			return "the lease of " + l.Host + " is over, but " + calmWhy

@@ -45,7 +45,7 @@ func simulatedLeases(s *topology.State, obs topology.Observations) map[string]to
 		o := topology.LeaseObs{Token: l.Token, Renewed: l.Renewed}
 		host := obs.Hosts[l.Host]
 		if topology.IsAddress(l.App) && isResponsive(host) {
-			out[l.App] = o // in a preview a host keeps wanting its address
+			out[l.App] = o // a preview assumes that a responsive host keeps its floating address
 			continue
 		}
 

@@ -23,8 +23,9 @@ func (a *appPlan) copyKey(h topology.Home) topology.CopyKey {
 	return topology.CopyKey{App: a.Spec.Name, N: h.N}
 }
 
-// newLineages returns the reported lineages that the state lacks.
-func (v *meshView) newLineages() (list []topology.CopyLineage) {
+// unrecordedDataLineages returns the data lineages (identity and history of a copy's data) that hosts have reported and the state has
+// not recorded yet.
+func (v *meshView) unrecordedDataLineages() (list []topology.CopyLineage) {
 	if v.state.Level() < topology.LineageLevel {
 		return nil
 	}
@@ -38,9 +39,9 @@ func (v *meshView) newLineages() (list []topology.CopyLineage) {
 	return list
 }
 
-// mirrorsCurrentData reports whether a mirror holds a state of the copy's current data, and not of data that the copy has since
-// replaced.
-func (v *meshView) mirrorsCurrentData(a *appPlan, h topology.Home, o topology.MirrorObs) bool {
+// isMirrorOfCurrentData reports whether a mirror was taken from the copy's current data, rather than from data that has since
+// been replaced.
+func (v *meshView) isMirrorOfCurrentData(a *appPlan, h topology.Home, o topology.MirrorObs) bool {
 	if now := v.lineageOf(a, h); now != "" && o.Lineage != "" {
 		return o.Lineage.Compare(now).OneLine()
 	}
@@ -53,15 +54,16 @@ func compareLineages(x, y topology.Lineage) int {
 	return countIf(r == topology.RelationNewer) - countIf(r == topology.RelationOlder)
 }
 
-// newestMirror returns the newest complete mirror of a copy on a live host. A mirror on the copy's home host counts
-// only if the data there is missing. Timestamps decide only where lineages give no order.
+// newestMirror returns the newest complete mirror of a copy on a live host. A mirror on the same host as the copy's data
+// counts only if that data is missing. Mirrors are compared by their data's history (lineage), and by timestamp only where
+// that gives no order.
 func (v *meshView) newestMirror(a *appPlan, h topology.Home) (holder topology.Holder, newest topology.MirrorObs) {
 	for _, x := range h.Holders {
-		o := v.mirrorOn(x.Host, a, h)
+		o := v.mirrorReportFrom(x.Host, a, h)
 		if o.Taken == 0 || x.Host == h.Host && h.Checkpoint.Missing == "" || !v.byName[x.Host].obs.Alive {
 			continue
 		}
-		if newest.Taken == 0 || cmp.Or(countIf(v.mirrorsCurrentData(a, h, o))-countIf(v.mirrorsCurrentData(a, h, newest)), compareLineages(o.Lineage, newest.Lineage), cmp.Compare(o.Taken, newest.Taken)) > 0 {
+		if newest.Taken == 0 || cmp.Or(countIf(v.isMirrorOfCurrentData(a, h, o))-countIf(v.isMirrorOfCurrentData(a, h, newest)), compareLineages(o.Lineage, newest.Lineage), cmp.Compare(o.Taken, newest.Taken)) > 0 {
 			holder, newest = x, o
 		}
 	}

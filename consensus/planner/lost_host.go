@@ -87,15 +87,15 @@ func (p *lostHostPlanner) replace(a *appPlan) {
 		}
 
 		if a.KeepsData() && !a.Spec.BeginsEmpty() {
-			p.draft.recordUnplaced(c.Key(), p.scheduler.dataWaitReason(a.needFor(c.Key(), c.Version, c.Ports)))
+			p.draft.recordUnplaced(c.Key(), p.scheduler.dataWaitReason(a.placementNeedFor(c.Key(), c.Version, c.Ports)))
 			continue
 		}
 		if a.frozen {
-			p.draft.withholdByFreeze(c)
+			p.draft.recordBlockedByFreeze(c)
 			continue
 		}
 		if p.gate.blocksMoves() {
-			p.draft.withholdByGate(c.host, c)
+			p.draft.recordBlockedByFailureGate(c.host, c)
 			continue
 		}
 		if p.draft.isFull() {
@@ -103,7 +103,7 @@ func (p *lostHostPlanner) replace(a *appPlan) {
 		}
 
 		version := c.versionAfterMove()
-		n := a.needFor(c.Key(), version, c.Ports)
+		n := a.placementNeedFor(c.Key(), version, c.Ports)
 		n.paced = true
 		target, why := p.placements.chooseHost(n)
 		switch {

@@ -14,8 +14,8 @@ const unsafeRebootTimeout = 30 * intent.Second
 
 // MaintenanceDecision is the result of Maintain.
 type MaintenanceDecision struct {
-	Set   *topology.SetMaintenance // nil: nothing is to be committed now
-	Host  string                   // the current or next host
+	Set   *topology.SetMaintenance // the command to commit now, or nil
+	Host  string                   // the host that is being rebooted or upgraded, or is next
 	Waits string                   // the reason why the maintenance waits, as in "web/2 has not moved yet"
 }
 
@@ -114,7 +114,7 @@ func (p *maintenancePlanner) begin() MaintenanceDecision {
 		return p.fail(why)
 	}
 
-	// The ready copies are counted now, so that awaitHealthy can wait for as many after the step.
+	// Count the host's ready copies now, so that awaitHealthy can wait for the same number after the reboot or upgrade.
 	p.m.Ready = map[string]int{}
 	for _, c := range p.view.copiesOn(p.host) {
 		if c.ready && !c.Surge && !c.app.IsJob() {
@@ -159,8 +159,8 @@ func (v *meshView) quorumRisk(host string) string {
 	return fmt.Sprintf("without it only %d of %d voters would answer, which is no quorum (ganglion peers)", others, len(voters))
 }
 
-// transferReason names a transfer that a host takes part in, or returns "".
-func (v *meshView) transferReason(host string) string {
+// activeTransferWaitReason names a transfer that a host takes part in, or returns "".
+func (v *meshView) activeTransferWaitReason(host string) string {
 	for _, x := range v.state.Transfers() {
 		if x.From == host || x.To == host || x.Source.Holder.Host == host {
 			return "the data of " + x.Key().String() + " is being moved"
@@ -171,7 +171,7 @@ func (v *meshView) transferReason(host string) string {
 
 // conflictingChange names an ongoing change that the reboot or upgrade would disturb, or returns "".
 func (p *maintenancePlanner) conflictingChange() string {
-	if why := p.view.transferReason(p.m.Host); why != "" {
+	if why := p.view.activeTransferWaitReason(p.m.Host); why != "" {
 		return why
 	}
 	if h := p.view.byName[topology.SettingsTurn(p.view.state)]; h != nil && h.reporting && !h.Worker {
@@ -185,8 +185,8 @@ func (p *maintenancePlanner) conflictingChange() string {
 	return ""
 }
 
-// minReadyRefusal returns why update.min_ready forbids stopping the copies on the host, or "". An app's copies that cannot move
-// are judged as stopping together; the others as leaving one by one.
+// minReadyRefusal returns why update.min_ready forbids stopping the copies on the host, or "". It assumes that an app's
+// unmovable copies all stop at once, and that its movable copies leave one by one.
 func (p *maintenancePlanner) minReadyRefusal() string {
 	for _, a := range p.view.apps {
 		if a.minReady == 0 {
@@ -199,7 +199,7 @@ func (p *maintenancePlanner) minReadyRefusal() string {
 			case c.host != p.host:
 			case p.host.stoppingForReboot || a.group != nil || p.scheduler.noOtherHostReason(a, c) != "":
 				stay = append(stay, c)
-			case !a.movesStartFirst():
+			case !a.usesStartFirstMoves():
 				why = cmp.Or(why, p.view.minReadyRefusal(c))
 			}
 		}
@@ -287,7 +287,7 @@ func (p *maintenancePlanner) stopApps() MaintenanceDecision {
 	}
 
 	if len(running) == 0 {
-		if why := p.view.finalMirrorRoundWaitReason(p.host); why != "" {
+		if why := p.view.finalMirrorSyncWaitReason(p.host); why != "" {
 			return p.wait(why)
 		}
 		return p.advance(topology.HostOrdered)
@@ -296,8 +296,8 @@ func (p *maintenancePlanner) stopApps() MaintenanceDecision {
 	return p.advance(topology.HostStopping)
 }
 
-// awaitHealthy ends a host's maintenance once the host is healthy, its copies are ready, its ports have selected copies
-// again, and the copies that left are back.
+// awaitHealthy ends a host's maintenance once everything has recovered: the host is healthy, its copies are ready, and the
+// copies that left are back. Each port that had a selected copy, such as a database primary, must have one again.
 func (p *maintenancePlanner) awaitHealthy() MaintenanceDecision {
 	h := p.host
 	answers, votes := p.view.obs.Voters[h.Name]

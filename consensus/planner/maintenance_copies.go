@@ -52,15 +52,16 @@ func (a *appPlan) markCopiesToMoveBack(h *hostPlan, countBeforeReboot int) {
 	}
 
 	free := a.allowsReplacements() || a.hasPeers && a.isStableStatelessUngrouped()
-	if underWay || countBeforeReboot <= 0 || len(away) == 0 || a.frozen || !free || a.want < 2 && !a.movesStartFirst() || slices.Contains(a.excludedHosts(), h.Name) {
+	if underWay || countBeforeReboot <= 0 || len(away) == 0 || a.frozen || !free || a.want < 2 && !a.usesStartFirstMoves() || slices.Contains(a.excludedHosts(), h.Name) {
 		return
 	}
 
-	// Copies on the fullest host return first. Among those, unselected copies go first, and then the newest.
+	// Move copies back first from the host that has most of them. Among those, prefer copies without a role such as primary,
+	// and then the newest.
 	slices.SortStableFunc(away, func(x, y *copyPlan) int {
 		return cmp.Or(cmp.Compare(y.host.copiesByApp[y.App], x.host.copiesByApp[x.App]), cmp.Compare(x.roleRank, y.roleRank), cmp.Compare(y.Generation, x.Generation))
 	})
-	if h.accepts(a.needForMove(away[0])) {
+	if h.accepts(a.placementNeedForMove(away[0])) {
 		for _, c := range away[:min(countBeforeReboot, a.parallel, len(away))] {
 			c.Goal, c.returnsAfterReboot = h.Name, true
 		}
@@ -77,8 +78,8 @@ func (v *meshView) copiesOn(h *hostPlan) (list []*copyPlan) {
 	return list
 }
 
-// nextAppsToStop names the apps in running that no other app in running depends on. Apps that depend on each other stop
-// together. Per-host apps stop as late as possible, as in a drain.
+// nextAppsToStop returns the names of the running apps that no other running app depends on. Apps that depend on each other
+// stop together. Per-host apps stop as late as possible, as in a drain.
 func (v *meshView) nextAppsToStop(running []*appPlan) []string {
 	needs := map[*appPlan]map[string]bool{}
 	for _, a := range running {

@@ -11,23 +11,23 @@ import (
 // A new version may migrate its data before it passes a check. Stopping it then would leave data that neither version
 // can use, so no deadline applies while its process runs.
 
-// mayBeMigrating reports whether a copy that may be migrating its data is running, and has never gone from ready to
-// unready.
+// mayBeMigrating reports whether a copy may still be migrating its data to a new version. Its process must be running, and
+// must never have gone from ready to unready.
 func (c *copyPlan) mayBeMigrating() bool {
 	o := c.obs
 	return c.app.supportsMigration && c.reportCurrent && c.Version == c.app.Version && o.State == topology.CopyRunning && !o.Failed &&
 		o.Restarts < c.app.Spec.Restart.Limit && o.LapsedAfter == 0 && o.BestReady <= o.ReadyFor && c.app.MayMigrate(c.Placement)
 }
 
-// startsSlowly reports whether an unready copy is past its deadline, and has not failed only because it may be
-// migrating data.
-func (c *copyPlan) startsSlowly() bool {
+// isOverdueButMayBeMigrating reports whether a copy has missed its readiness deadline, but is given more time because it may be migrating
+// data.
+func (c *copyPlan) isOverdueButMayBeMigrating() bool {
 	return c.host.reporting && !c.ready && !c.Stopped && (c.obs.SlowStart || c.unreadyFor() >= c.app.deadline) && c.mayBeMigrating()
 }
 
 // slowStartText returns a suffix for the reason of an update that waits for a slow start, or "".
 func (a *appPlan) slowStartText() string {
-	if !slices.ContainsFunc(a.allCopies(), (*copyPlan).startsSlowly) {
+	if !slices.ContainsFunc(a.allCopies(), (*copyPlan).isOverdueButMayBeMigrating) {
 		return ""
 	}
 	return "; version " + a.Version + " may be migrating data, so it runs on, and the update ends by itself once its checks pass"
@@ -52,7 +52,7 @@ func (a *appPlan) addMigrationHint(st *topology.AppStatus) {
 	}
 
 	if a.Spec.HasPeers() && st.Ready >= max(a.Spec.Quorum(), 1) || slices.ContainsFunc(a.Homes, a.DumpsAnotherApp) {
-		return // a restore would erase the writes of a database that works
+		return // suggest no restore: it would erase recent writes of a database that still works
 	}
 
 	st.Why += "; for the data from before the update, without the later writes, run "

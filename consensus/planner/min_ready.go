@@ -102,12 +102,13 @@ func (a *appPlan) addMinReadyToStatus(st *topology.AppStatus) {
 	}
 }
 
-// Needed returns why update.min_ready forbids a host to stop a copy that is ready on that host, or "".
+// Needed returns why update.min_ready forbids stopping a copy, or "". It treats the copy as ready, because a host asks only
+// about its ready copies.
 func Needed(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
 		if c := a.copyByNumber(key.N); a.Spec.Name == key.App && c != nil {
-			c.ready = true // the host's report of that may not have arrived yet
+			c.ready = true // the host's report that the copy is ready may not have arrived yet
 			return view.minReadyRefusal(c)
 		}
 	}

@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// mirrorSlack is added to two update intervals to give the age at which a mirror is late. It covers the restart of
-	// an agent.
+	// mirrorSlack is the extra time, beyond two update intervals, before a mirror counts as late. It allows for the restart
+	// of an agent.
 	mirrorSlack = time.Minute
 	// backupSlack is how long after its due time a backup counts as late.
 	backupSlack = time.Hour
-	// backupSkew is how much earlier than its due time a backup may be dated by the home host's clock.
+	// backupSkew allows for the clock skew of the host that has the data: a backup dated up to this long before a due time
+	// counts for that due time.
 	backupSkew = 5 * time.Minute
 )
 
@@ -56,7 +57,7 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 
 	others := 0
 	for i, x := range h.Holders {
-		host, o := sb.view.byName[x.Host], sb.view.mirrorOn(x.Host, a, h)
+		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, h)
 		holderStatus := topology.HolderStatus{Host: x.Host, Taken: timeFromMillis(o.Taken), Bytes: o.Bytes, PauseMS: o.PauseMS, Done: o.Done, Total: o.Total, Why: o.Why}
 		if !host.obs.Alive {
 			holderStatus.Why = "host " + x.Host + ", which holds it, does not answer"
@@ -65,13 +66,13 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		if x.Host != h.Host {
 			others++
 		}
-		if i >= m.Hosts { // this holder is being replaced
+		if i >= m.Hosts { // a mirror host beyond the declared number is being replaced
 			continue
 		}
 		if limit := m.MaxPause.Std().Milliseconds(); o.LongPauseMS > max(limit/2, st.LongPauseMS) {
 			st.LongPauseMS, st.MaxPauseMS = o.LongPauseMS, limit
 		}
-		overdue := o.Taken != 0 && now.Sub(holderStatus.Taken) > mirrorLateAge(m, o)
+		overdue := o.Taken != 0 && now.Sub(holderStatus.Taken) > mirrorOverdueThreshold(m, o)
 		if overdue || o.Taken == 0 && holderStatus.Why != "" {
 			st.Late, st.Why = true, cmp.Or(holderStatus.Why, "its round on "+x.Host+" takes long")
 			st.LateSince = earliest(st.LateSince, sb.mirrorLateSince(host, m, o))
@@ -79,27 +80,27 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		st.Why = cmp.Or(st.Why, holderStatus.Why)
 	}
 
-	if holders, rest := sb.view.holdersDueFinalMirrorRound(a, h); rest.Since != 0 {
+	if holders, rest := sb.view.hostsNeedingFinalMirrorSync(a, h); rest.Since != 0 {
 		st.LastRound, st.Behind = len(holders) > 0, others > 0 && !st.Taken.After(timeFromMillis(rest.Since))
 	}
 
 	if !st.Late && others < m.Hosts && sb.lacksMirrorHolder(a, h) {
 		st.Late, st.Short, st.Why = true, true, fmt.Sprintf("it needs %s beside %s, and has %d", countText(m.Hosts, "host", "hosts"), h.Host, others)
-		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trustsHolder(host) }) {
+		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trustsHostWithMirror(host) }) {
 			st.Why += "; a worker holds only mirrors of apps that name it in place.hosts and have no backup"
 		}
-		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return a.trustsHolder(host) && !a.allowsHolder(host) }) {
+		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return a.trustsHostWithMirror(host) && !a.allowsMirrorOn(host) }) {
 			st.Why += "; name more hosts in place.holders"
 		}
 	}
 	return st
 }
 
-// mirrorLateSince returns when the mirror on a holder became late.
+// mirrorLateSince returns the time at which a host's mirror became overdue.
 func (sb *statusBuilder) mirrorLateSince(holder *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
 	switch {
 	case o.Taken != 0:
-		return timeFromMillis(o.Taken).Add(mirrorLateAge(m, o))
+		return timeFromMillis(o.Taken).Add(mirrorOverdueThreshold(m, o))
 	case !holder.obs.Alive:
 		return sb.view.obs.Now.Add(-holder.obs.DownFor).Truncate(time.Minute)
 	}
@@ -114,20 +115,21 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// mirrorLateAge returns the age from which a mirror is late.
-func mirrorLateAge(m intent.Mirror, o topology.MirrorObs) time.Duration {
+// mirrorOverdueThreshold returns the age from which a mirror is late.
+func mirrorOverdueThreshold(m intent.Mirror, o topology.MirrorObs) time.Duration {
 	return 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond) + mirrorSlack
 }
 
-// lacksMirrorHolder reports whether no host is available as a further holder for a copy that has too few. It returns false
-// for an app with backups of its mirror in a mesh with only one host besides workers, where that is normal.
+// lacksMirrorHolder reports whether no further host is available to mirror a copy that has too few mirrors. There is one
+// exception: if the app backs up its mirror and the mesh has only one host besides workers, the shortage is normal and the
+// result is false.
 func (sb *statusBuilder) lacksMirrorHolder(a *appPlan, h topology.Home) bool {
 	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != h.Host && !host.Worker })
 	if a.backsUpMirror() && alone || !sb.view.obs.Settled {
 		return false
 	}
 	for _, host := range sb.view.hosts {
-		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHoldMirror() && a.allowsHolder(host) {
+		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHoldMirror() && a.allowsMirrorOn(host) {
 			return false
 		}
 	}
@@ -139,13 +141,13 @@ func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Back
 	var o topology.BackupObs
 	switch home := sb.view.homeHost(&h); {
 	case a.Spec.DumpPort() != "":
-		h, o = sb.view.dumpHomeAndReport(a)
+		h, o = sb.view.dumpSourceAndReport(a)
 		st.Host = h.Host
 	case b.AtHome() && home != nil:
-		st.Host, o = h.Host, home.homeBackup(a.copyKey(h))
+		st.Host, o = h.Host, home.localBackupReport(a.copyKey(h))
 	case !b.AtHome() && len(h.Holders) > 0:
 		st.Host = h.Holders[0].Host
-		o = sb.view.mirrorOn(st.Host, a, h).Backup
+		o = sb.view.mirrorReportFrom(st.Host, a, h).Backup
 	default:
 		return st
 	}
@@ -160,25 +162,26 @@ func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Back
 	if schedule, err := cron.Parse(b.Schedule); err == nil && o.Taken != 0 {
 		if due := schedule.Next(st.Taken.Add(backupSkew)); !due.IsZero() && sb.view.obs.Now.Sub(due) > backupSlack {
 			st.Late, st.Why = true, cmp.Or(st.Why, "it was due at "+formatTime(due))
-			if !st.Running || o.Why != "" { // a large backup takes its time
+			if !st.Running || o.Why != "" { // a backup that is running without an error may just be large, so set no LateSince
 				st.LateSince = earliest(st.LateSince, due.Add(backupSlack).UTC())
 			}
 		}
 	}
 
-	if c := a.copyByNumber(h.N); b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) { // no dump is expected
+	if c := a.copyByNumber(h.N); b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) { // a copy that does not run cannot be dumped, so its backup is not late
 		st.Late, st.LateSince = false, time.Time{}
 	}
 	return st
 }
 
-// homeBackup returns the state of the backups that a host makes of its own copy, or why it makes none.
-func (h *hostPlan) homeBackup(key topology.CopyKey) topology.BackupObs {
+// localBackupReport returns the status of the backups that a host makes directly from a copy's data, without a mirror. If the host
+// cannot make them, the result says why.
+func (h *hostPlan) localBackupReport(key topology.CopyKey) topology.BackupObs {
 	none := topology.BackupObs{Served: math.MaxUint64}
 	switch {
 	case h.Worker:
 		none.Why = "its home " + h.Name + " is a worker, which makes no backups; move the copy, or back up its mirror"
-	case !h.supportsLevel(topology.LineageLevel):
+	case !h.supportsFeatureLevel(topology.LineageLevel):
 		none.Why = "its home " + h.Name + " has an agent of an earlier release, which backs up only mirrors; upgrade it"
 	default:
 		return h.obs.Backups[key]
@@ -186,7 +189,7 @@ func (h *hostPlan) homeBackup(key topology.CopyKey) topology.BackupObs {
 	return none
 }
 
-// timeFromMillis returns a time in Unix milliseconds; 0 is the zero time.
+// timeFromMillis converts Unix milliseconds to a time in UTC. It maps 0 to the zero time.
 func timeFromMillis(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}

@@ -21,7 +21,7 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 	if a.Spec.PerHost || a.isGroupMoving() {
 		return
 	}
-	for _, c := range a.sortSelectedLast(a.copies) {
+	for _, c := range a.sortPrimariesLast(a.copies) {
 		if c.changed || c.Leaving != "" || !c.host.reporting || p.draft.isFull() {
 			continue
 		}
@@ -41,15 +41,15 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 			p.moveStoppedCopy(a, c, c.Version, reason)
 			continue
 		}
-		if c.mustYieldHostToRival() && a.rolloutEndsSoon(t) {
-			continue // once the rollout has ended, a replacement can start first
+		if c.mustLeaveForAntiAffinity() && a.rolloutEndsSoon(t) {
+			continue // wait for the rollout's end, after which the copy can move without stopping first
 		}
 		if p.replacements.startForDrain(a, c, reason, t) {
 			continue
 		}
 
 		// The copy has to stop first, so update.min_ready and the disruption budget apply.
-		if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || c.waitsForLowerRoleCopies(nil) {
+		if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || c.mustWaitForSecondaries(nil) {
 			continue
 		}
 		if !c.reportCurrent || t.leaving+a.countActiveReplacements() >= a.parallel || c.ready && !a.mayStopReadyCopy(t) {
@@ -58,7 +58,7 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 
 		settled := c.healthy
 		if !p.stopForMove(a, c, reason, c.Version, tried...) {
-			p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.needFor(c.Key(), c.Version, c.Ports)))
+			p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementNeedFor(c.Key(), c.Version, c.Ports)))
 			continue
 		}
 		if c.Evicted == "" && c.GivenUp() && !p.view.state.GaveUpOn(c.Host, p.view.obs.Repaid) {
@@ -78,17 +78,17 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 	switch {
 	case a.frozen:
 		why = frozenWhy
-	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustYieldHostToRival() || c.isAwayFromGroup():
+	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustLeaveForAntiAffinity() || c.isAwayFromGroup():
 		return false // a user requested the move
 	case p.gate.shut:
 		why = p.gate.reason()
 	case p.gate.mayShut:
-		return true // this state is too brief to report
-	// An Evict is charged already, and cordons have their own limit.
-	case c.Evicted != "" || c.leavesCordon() || p.mayMoveFailingCopies(c.Host):
+		return true // the gate is undecided only briefly, so wait without recording a reason
+	// An eviction has already been charged to the action budget, and cordons have their own limit.
+	case c.Evicted != "" || c.shouldLeaveCordonedHost() || p.mayMoveFailingCopies(c.Host):
 		return false
 	case p.draft.failingHost != "":
-		return true // a decision charges for one host; the next one handles this copy
+		return true // a decision charges the budget for one host only; the next one handles this copy
 	}
 	p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+why)
 	return true
@@ -97,7 +97,7 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 // stopForMove stops a copy so that it can be placed on another host, other than those in tried. It
 // returns false and changes nothing if no host would take the copy.
 func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, tried ...string) bool {
-	n := a.needFor(c.Key(), version, c.Ports)
+	n := a.placementNeedFor(c.Key(), version, c.Ports)
 	n.moving, n.avoidHosts = true, tried
 	if p.scheduler.choose(n) == nil {
 		return false
@@ -113,7 +113,7 @@ func (p *movePlanner) moveStoppedCopy(a *appPlan, c *copyPlan, version, reason s
 	if a.Spec.PerHost || !c.isConfirmedStopped() {
 		return
 	}
-	n := a.needFor(c.Key(), version, c.Ports)
+	n := a.placementNeedFor(c.Key(), version, c.Ports)
 	if target := p.scheduler.choose(n); target != nil {
 		p.draft.put(a, c, n.placeOn(target, version), reason)
 	} else {
@@ -125,7 +125,7 @@ func (p *movePlanner) moveStoppedCopy(a *appPlan, c *copyPlan, version, reason s
 // the reason to leave is gone or no other host takes it.
 func (p *movePlanner) finishMoves(a *appPlan) {
 	if a.Spec.Singleton {
-		return // leasePlanner places it when the lease is over
+		return // leasePlanner places a singleton's copy once its old lease has ended
 	}
 	for _, c := range slices.Clone(a.copies) {
 		if c.Leaving == "" || c.changed || !c.host.reporting || p.draft.isFull() || p.view.isTransferring(c) {
@@ -133,7 +133,7 @@ func (p *movePlanner) finishMoves(a *appPlan) {
 		}
 
 		version := c.Version
-		if a.mayGiveCurrentVersion(c) {
+		if a.mayAssignCurrentVersion(c) {
 			version = a.Version
 		}
 		if c.leaveReason() == "" && c.fitsInPlace(version) {
@@ -144,14 +144,14 @@ func (p *movePlanner) finishMoves(a *appPlan) {
 			continue
 		}
 		if !p.placeOnNewHost(a, c, version) && (version == c.Version || !p.placeOnNewHost(a, c, c.Version)) {
-			p.restartOnOldHost(a, c, a.needFor(c.Key(), version, c.Ports))
+			p.restartOnOldHost(a, c, a.placementNeedFor(c.Key(), version, c.Ports))
 		}
 	}
 }
 
 // placeOnNewHost places a copy that has left its host on another.
 func (p *movePlanner) placeOnNewHost(a *appPlan, c *copyPlan, version string) bool {
-	n := a.needFor(c.Key(), version, c.Ports)
+	n := a.placementNeedFor(c.Key(), version, c.Ports)
 	if version == c.Version {
 		n.avoidHosts = c.Tried
 	}
@@ -176,7 +176,7 @@ func (a *appPlan) moveReason(c *copyPlan) (reason string, tried []string) {
 	if reason = c.leaveReason(); reason != "" || c.isStoppedByUser() {
 		return reason, tried
 	}
-	if reason = a.giveUpReason(c); reason != "" {
+	if reason = a.failingCopyMoveReason(c); reason != "" {
 		tried = append(slices.Clone(c.failedHosts()), c.Host)
 	}
 	return reason, tried
@@ -211,10 +211,10 @@ func (c *copyPlan) leaveReason() string {
 	if c.isAwayFromGroup() {
 		return "its " + c.app.group.String() + " runs on host " + c.app.group.site.Name
 	}
-	if c.mustYieldHostToRival() {
-		return "host " + c.Host + " has " + c.app.rivalText(c.yieldsTo, c.host)
+	if c.mustLeaveForAntiAffinity() {
+		return "host " + c.Host + " has " + c.app.antiAffinityConflictText(c.yieldsTo, c.host)
 	}
-	if c.stopsForCordon() {
+	if c.needsStopFirstCordonMove() {
 		return c.host.cordonReason()
 	}
 	return ""

@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// A copy has no place while its host is off, drained or removed and no other host takes it, even at the stable
-// version. This is not a failure of the version on trial: a rollout ignores the copy and ends without it. When a host
-// becomes available, the copy gets the version that is stable by then.
+// A copy "has no place" while its host is off, drained or removed, and no other host takes it even at the stable version.
+// The new version is not to blame for that, so a rollout ignores the copy and ends without it. When a host becomes
+// available, the copy gets the version that is stable by then.
 
 // silentHostTimeout is how long rollouts wait for a host that is alive in gossip but does not report
 // to the leader.
@@ -51,7 +51,8 @@ func (sc *scheduler) noHostCanRunReason(a *appPlan, c *copyPlan) string {
 		return away + "; " + sc.gate.reason()
 	}
 
-	// The answer is cached by version, unless data or a goal makes it differ between copies.
+	// The reason is cached by version. It is recomputed for a copy with data or with a requested destination, because those
+	// differ between copies.
 	version := c.versionAfterMove()
 	why, known := a.noHostReasons[version]
 	if !known || a.KeepsData() || c.Goal != "" {
@@ -84,9 +85,9 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 		return "its app says disconnect = keep, so it waits for its host"
 	}
 
-	n := a.needFor(c.Key(), c.versionAfterMove(), c.Ports)
+	n := a.placementNeedFor(c.Key(), c.versionAfterMove(), c.Ports)
 	n.moving = true
-	if sc.releaseLostHome(n); n.home != nil && n.home.IsOn(c.host.Host) {
+	if sc.allowEmptyStartIfHostLost(n); n.home != nil && n.home.IsOn(c.host.Host) {
 		if c.host.obs.Alive {
 			return "its data is there; ganglion move " + c.Key().String() + " HOST takes both"
 		}
@@ -95,8 +96,8 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 	return sc.noHostReason(n, c.host)
 }
 
-// versionAfterMove returns the version for a copy that moves outside a rollout. The copy keeps
-// its version unless another has been proved since.
+// versionAfterMove returns the version for a copy that moves outside a rollout. The copy keeps its version unless a
+// different one has since become the app's current, stable version.
 func (c *copyPlan) versionAfterMove() string {
 	if c.app.isRollingBack() || c.app.Stable == c.app.Version {
 		return c.app.Version
@@ -104,8 +105,8 @@ func (c *copyPlan) versionAfterMove() string {
 	return c.Version
 }
 
-// noHostReason returns why no host other than own takes a copy, or "" if one does now or soon.
-// own may be nil.
+// noHostReason returns why no host takes a copy, or "" if one does now or soon. It leaves out own, the copy's current host,
+// which may be nil.
 func (sc *scheduler) noHostReason(n *placementNeed, own *hostPlan) string {
 	if g := n.group; g.isPinned() {
 		away := g.site == nil || !g.site.obs.Alive || g.site.Drain != topology.DrainNone
@@ -127,7 +128,7 @@ func (sc *scheduler) noHostReason(n *placementNeed, own *hostPlan) string {
 		case h == own:
 		case h.accepts(n) || h.mayAcceptSoon(n):
 			return ""
-		case h.reporting && h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && n.rivalsAllow(h):
+		case h.reporting && h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && n.antiAffinityAllows(h):
 			if up++; h.staticPortRefusal(n) != "" {
 				taken++
 			}
@@ -141,13 +142,13 @@ func (sc *scheduler) noHostReason(n *placementNeed, own *hostPlan) string {
 		}
 		return "port " + n.staticPortsText() + " is taken on " + every + " that could have it"
 	}
-	return sc.refusalExcept(n, own)
+	return sc.whyOtherHostsRefuse(n, own)
 }
 
 // mayAcceptSoon reports whether a host that refuses a copy may take it shortly: its report is pending,
 // or its orphans have yet to stop.
 func (h *hostPlan) mayAcceptSoon(n *placementNeed) bool {
-	if !h.obs.Alive || h.Drain != topology.DrainNone || n.app.fit(h).refused != "" || !n.rivalsAllow(h) {
+	if !h.obs.Alive || h.Drain != topology.DrainNone || n.app.fit(h).refused != "" || !n.antiAffinityAllows(h) {
 		return false
 	}
 	return !h.isSilent() && (!h.reporting || h.obs.Suspect || len(h.reservingOrphans) > 0)
@@ -174,7 +175,7 @@ func (sc *scheduler) countUnplaceable(a *appPlan) {
 		return
 	}
 	if sc.view.countOrphans(a) > 0 {
-		return // the copy may fit once the orphan has stopped
+		return // the copy may fit once the app's leftover processes have stopped
 	}
 
 	for _, n := range a.missingCopyNumbers() {
@@ -199,8 +200,8 @@ func (sc *scheduler) unplacedReason(a *appPlan, number int) string {
 	if a.promotableSurgeIndex() >= 0 {
 		return ""
 	}
-	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.provedVersion(), nil)
-	sc.releaseLostHome(n)
+	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.provedVersion(), nil)
+	sc.allowEmptyStartIfHostLost(n)
 	return sc.noHostReason(n, nil)
 }
 
@@ -223,9 +224,9 @@ func (a *appPlan) provedVersion() string {
 	return a.Version
 }
 
-// isExemptFromRolloutLimit reports whether a copy on a missing host does not count as exposed to the version on trial.
-// One missing host counts as a coincidence, unless the version has already failed. With two, the version may be the
-// cause.
+// isExemptFromRolloutLimit reports whether a copy on an unavailable host is left out of the limit on copies with an unproved
+// version. The loss of one host is taken as a coincidence, unless the version has already failed. If two hosts are lost, the
+// version may be the cause, so their unproved copies count.
 func (c *copyPlan) isExemptFromRolloutLimit() bool {
 	failed := c.app.OnTrial() && !c.app.Rollout.Back && c.app.Rollout.Reason != ""
 	return c.noPlaceReason != "" && (c.wasProvedHealthy() || len(c.app.lostOnTrial) < 2 && !failed)
@@ -245,7 +246,7 @@ func (sc *scheduler) suitableUnavailableHost(n *placementNeed) string {
 
 	for _, h := range sc.view.hosts {
 		switch {
-		case h.obs.Alive && h.Drain == topology.DrainNone, h.staticPortRefusal(n) != "", !n.rivalsAllow(h):
+		case h.obs.Alive && h.Drain == topology.DrainNone, h.staticPortRefusal(n) != "", !n.antiAffinityAllows(h):
 		case n.app.unnamedHostFit != nil && n.app.fit(h) == n.app.unnamedHostFit, h.Worker && n.app.workerFit != nil:
 		case h.obs.Labels == nil, n.app.fit(h).refused == "" && h.hasCapacityFor(n): // a host that never reported may fit
 			return h.Name

@@ -70,7 +70,7 @@ func chooseOneOffHost(s *topology.State, obs topology.Observations, app topology
 		if a.Spec.Name != o.App {
 			continue
 		}
-		n := a.needFor(topology.CopyKey{App: o.App}, a.Version, nil)
+		n := a.placementNeedFor(topology.CopyKey{App: o.App}, a.Version, nil)
 		n.ports, n.staticPortCount = nil, 0 // a one-off takes no ports
 		if h := sc.choose(n); h != nil {
 			o.Host = h.Name

@@ -15,8 +15,8 @@ func (h *hostPlan) mayStillRun(orphan *topology.Orphan) bool {
 	return known && !o.Over()
 }
 
-// findRecordedOrphans adds the state's orphans to those that hosts report, and collects the
-// ones that are gone for a Sweep.
+// findRecordedOrphans adds the orphans (removed copies that may still run) from the state to those that hosts report.
+// Orphans that have exited are collected for the Sweep command, which deletes their records.
 func (v *meshView) findRecordedOrphans() {
 	for orphan := range v.state.EachOrphan() {
 		switch h := v.byName[orphan.Host]; {

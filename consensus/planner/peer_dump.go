@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// copiesSelectedForDump returns the copies that make the single dump of an app with peers, or an error if there is none.
-// Software with several primaries has more than one.
+// copiesSelectedForDump returns the copies that a check selects for the dump port, or an error if there are none. A
+// clustered app (peers = true) is dumped only once, from such a copy. Software with several primaries has more than one.
 func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
 	selected := a.selectedCopies(a.Spec.DumpPort())
 	if len(selected) == 0 {
@@ -18,15 +18,15 @@ func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
 	return selected, nil
 }
 
-// dumpHomeAndReport returns the home that makes the single dump of an app with peers, and that home's backup report.
-// The report names the newest dump that any host has made.
-func (v *meshView) dumpHomeAndReport(a *appPlan) (home topology.Home, o topology.BackupObs) {
+// dumpSourceAndReport returns the data location of the copy that makes the dump for a clustered app (peers = true), and the
+// backup report of its host. The report names the newest dump that any host has made.
+func (v *meshView) dumpSourceAndReport(a *appPlan) (home topology.Home, o topology.BackupObs) {
 	if selected, err := a.copiesSelectedForDump(); err != nil {
 		o = topology.BackupObs{Served: math.MaxUint64, Why: err.Error()}
 	} else {
 		c := selected[0]
 		home, _ = a.Home(c.N)
-		o = c.host.homeBackup(c.Key())
+		o = c.host.localBackupReport(c.Key())
 	}
 	for _, h := range a.Homes {
 		if host := v.homeHost(&h); host != nil && host.obs.Backups[a.copyKey(h)].Taken > o.Taken {
@@ -45,8 +45,8 @@ func (v *meshView) dumpLoadStatus(a *appPlan) topology.LoadStatus {
 	return st
 }
 
-// LoadOf returns the one-off that restores a dump into the selected copy of an app with peers. If several are
-// selected, host must name the host of one.
+// LoadOf returns the one-off run that restores a dump into a clustered app (peers = true), through its selected copy, such
+// as the primary. If several copies are selected, host must name the host of one.
 func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
 	selected, err := newMeshView(s, obs).app(app).copiesSelectedForDump()
 	if err != nil {
@@ -59,7 +59,7 @@ func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump
 	} else if len(selected) > 1 {
 		return topology.OneOff{}, fmt.Errorf("several copies of %s are selected; name the host of one that takes writes with --host (ganglion status %[1]s)", app)
 	}
-	if !c.host.supportsLevel(topology.RepairLevel) {
+	if !c.host.supportsFeatureLevel(topology.RepairLevel) {
 		return topology.OneOff{}, fmt.Errorf("the agent of host %s is of an earlier release; upgrade it", c.Host)
 	}
 	return topology.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil

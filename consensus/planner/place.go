@@ -21,12 +21,12 @@ type placementPlanner struct {
 // removeSurplus removes the copies beyond the count.
 func (p *placementPlanner) removeSurplus(a *appPlan) {
 	if a.Spec.PerHost {
-		p.trimPerHost(a)
+		p.removeSurplusPerHostCopies(a)
 		return
 	}
 	if a.hasPeers {
 		for _, c := range slices.Clone(a.copies) {
-			if c.hasPeerNumberBeyondCount() && c.isStoppedByUser() { // the rollout replaces the misnumbered copies that are running
+			if c.hasPeerNumberBeyondCount() && c.isStoppedByUser() { // a running copy with too high a number is replaced by the rollout instead
 				p.draft.drop(a, c)
 			}
 		}
@@ -90,13 +90,13 @@ func (c *copyPlan) keepPriority() int {
 	}
 }
 
-// trimPerHost keeps one copy on each eligible host. Per-host copies leave a draining host
+// removeSurplusPerHostCopies keeps one copy on each eligible host. Per-host copies leave a draining host
 // last, because other copies may depend on them.
-func (p *placementPlanner) trimPerHost(a *appPlan) {
+func (p *placementPlanner) removeSurplusPerHostCopies(a *appPlan) {
 	seen := map[*hostPlan]bool{}
 	for _, c := range slices.Clone(a.copies) {
 		h := c.host
-		unwanted := h.reporting && (a.fit(h).refused != "" || c.mustYieldHostToRival()) || h.Drain != topology.DrainNone && !h.drainsForReboot && h.movableCopies == 0
+		unwanted := h.reporting && (a.fit(h).refused != "" || c.mustLeaveForAntiAffinity()) || h.Drain != topology.DrainNone && !h.drainsForReboot && h.movableCopies == 0
 		switch {
 		case seen[h], unwanted && !a.frozen && !p.draft.blockedByMinReady(c, "waits to stop"):
 			p.draft.drop(a, c)
@@ -111,12 +111,12 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 // process of the copy may still run (an orphan), only that host qualifies: a second process must not start before the
 // first has ended.
 func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
-	p.scheduler.releaseLostHome(n)
+	p.scheduler.allowEmptyStartIfHostLost(n)
 	if n.app.Spec.Singleton {
 		if why := p.leases.placementWaitReason(n.app); why != "" {
 			return nil, why
 		}
-		if h := p.scheduler.chooseEvenCordoned(n); h != nil {
+		if h := p.scheduler.chooseHostAllowingCordoned(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
@@ -130,7 +130,7 @@ func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
 	}
 	switch len(holders) {
 	case 0:
-		if h := p.scheduler.chooseEvenCordoned(n); h != nil {
+		if h := p.scheduler.chooseHostAllowingCordoned(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
@@ -148,7 +148,7 @@ func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
 // enough capacity, even if the host has shrunk since.
 func (c *copyPlan) fitsInPlace(version string) bool {
 	c.host.release(c.app, c.Placement)
-	n := c.app.needFor(c.Key(), version, c.Ports)
+	n := c.app.placementNeedFor(c.Key(), version, c.Ports)
 	ok := version == c.Version && c.host.canAssignPorts(n) || c.host.hasCapacityFor(n)
 	c.host.reserve(c.app, c.Placement)
 	return ok
@@ -159,14 +159,14 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 	if a.Stopped && !a.AwaitsData {
 		return
 	}
-	if a.awaitedJob != nil && a.Stable == "" && !a.AwaitsData { // there is no other version to place
+	if a.awaitedJob != nil && a.Stable == "" && !a.AwaitsData { // a new app has no stable version to run while it waits for the job
 		if !a.Spec.PerHost {
 			p.recordAllUnplaced(a, a.missingCopyNumbers(), a.awaitedJobReason())
 		}
 		return
 	}
 	if a.Spec.PerHost {
-		p.fillPerHost(a)
+		p.placeMissingPerHostCopies(a)
 		return
 	}
 
@@ -185,7 +185,7 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 			ranks = newRanking(p.view, a, version)
 		}
 
-		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
+		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
 		need.ranking = ranks
 		target, why := p.chooseHost(need)
 		if target == nil && p.surge.promote(a) {
@@ -215,8 +215,8 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 	}
 }
 
-// missingCopyNumbers returns the numbers of the copies that an app lacks. Numbers that have data on some host come first;
-// otherwise a copy would start empty under a lower number.
+// missingCopyNumbers returns the numbers for the copies that an app lacks. It prefers numbers whose data still exists on
+// some host, so that no copy starts empty while existing data goes unused.
 func (a *appPlan) missingCopyNumbers() (numbers []int) {
 	missing := a.want - len(a.copies)
 	if a.hasPeers {
@@ -234,7 +234,7 @@ func (a *appPlan) missingCopyNumbers() (numbers []int) {
 		}
 	}
 	for n := 0; len(numbers) < missing && n < intent.MaxCopies; n++ {
-		if !a.hasCopyNumber(n) && !a.hasHome(n) {
+		if !a.hasCopyNumber(n) && !a.hasDataForCopy(n) {
 			numbers = append(numbers, n)
 		}
 	}
@@ -248,13 +248,13 @@ func (p *placementPlanner) recordAllUnplaced(a *appPlan, numbers []int, why stri
 	}
 }
 
-func (p *placementPlanner) fillPerHost(a *appPlan) {
+func (p *placementPlanner) placeMissingPerHostCopies(a *appPlan) {
 	has := map[*hostPlan]bool{}
 	for _, c := range a.copies {
 		has[c.host] = true
 	}
 
-	next, stranded, waits := 0, p.view.strandedCopies(a), false
+	next, stranded, waits := 0, p.view.copiesWithDataOnRemovedHost(a), false
 	for _, h := range p.view.hosts {
 		if has[h] || !h.reporting || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
 			continue
@@ -262,14 +262,14 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 
 		// A host that has the data of a copy gets that copy's number. Any other host gets the next unused number.
 		number, kept := p.copyNumberWithDataOn(a, h)
-		if !kept && a.rivalOn(h) != nil {
+		if !kept && a.antiAffinityConflictOn(h) != nil {
 			continue
 		}
 		if !kept && len(stranded) > 0 {
-			waits = true // only a user knows which host gets the data
+			waits = true // a removed host's data awaits recovery, and only a user knows to which host
 			continue
 		}
-		for !kept && (a.hasCopyNumber(next) || a.hasHome(next) || p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
+		for !kept && (a.hasCopyNumber(next) || a.hasDataForCopy(next) || p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
 			next++
 		}
 		if !kept {
@@ -280,7 +280,7 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 		}
 
 		version := a.versionForNewCopy()
-		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
+		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
 		a.want++ // a refused copy counts too, because the host should have one
 		if why := h.refusal(need); why != "" {
 			p.draft.recordUnplaced(need.key, "on "+h.Name+": "+why)
@@ -293,7 +293,7 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 	}
 
 	for i := 0; waits && i < len(stranded); i++ {
-		p.draft.recordUnplaced(stranded[i], p.scheduler.dataWaitReason(a.needFor(stranded[i], a.Version, nil)))
+		p.draft.recordUnplaced(stranded[i], p.scheduler.dataWaitReason(a.placementNeedFor(stranded[i], a.Version, nil)))
 	}
 }
 
@@ -310,8 +310,8 @@ func (p *placementPlanner) copyNumberWithDataOn(a *appPlan, host *hostPlan) (n i
 	return 0, false
 }
 
-// hasHome reports whether some host has the data of copy n.
-func (a *appPlan) hasHome(n int) bool {
+// hasDataForCopy reports whether some host has the data of copy n.
+func (a *appPlan) hasDataForCopy(n int) bool {
 	_, ok := a.Home(n)
 	return ok && a.KeepsData()
 }

@@ -19,9 +19,9 @@ func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topol
 // Rehearsal is a preview together with the simulated state of the mesh at its end.
 type Rehearsal struct {
 	topology.Preview
-	State    *topology.State // nil if there is an Err, or NoLeader is set
+	State    *topology.State // the simulated final state; nil if Err or NoLeader is set
 	Obs      topology.Observations
-	NoLeader bool // the hosts to lose leave no quorum
+	NoLeader bool // the simulated loss of hosts leaves no quorum
 }
 
 // Rehearse is like Plan, but also returns the resulting state and observations.
@@ -114,7 +114,7 @@ func (sim *simulation) outcome(initial *topology.State) topology.Rest {
 	for _, u := range sim.last.Unplaced {
 		missed[u.Copy] = true
 	}
-	// Copies whose update waits for min_ready are placed; Preview.Ready describes them instead.
+	// Do not list copies as unplaced if they only wait for min_ready to allow their update. Preview.Ready describes those.
 	out.Unplaced = slices.DeleteFunc(out.Unplaced, func(u topology.Unplaced) bool { return slices.Contains(sim.last.updateWaits, u.Copy) })
 	out.Unplaced = append(out.Unplaced, sim.stuckOnDrainingHosts(missed)...)
 
@@ -144,7 +144,7 @@ func (sim *simulation) outcome(initial *topology.State) topology.Rest {
 		}
 	}
 
-	out.Down = append(out.Down, sim.downOnDeadHosts(missed)...)
+	out.Down = append(out.Down, sim.copiesLeftOnDeadHosts(missed)...)
 	out.Stops = sim.stoppedByDrain(initial)
 	out.Capacity = sim.capacity(initial)
 	return out
@@ -211,9 +211,9 @@ func (sim *simulation) moveReason(key topology.CopyKey, from string) string {
 	return sim.reasons[key]
 }
 
-// downOnDeadHosts lists the copies that remain on dead hosts, except those that a user stopped or that
+// copiesLeftOnDeadHosts lists the copies that remain on dead hosts, except those that a user stopped or that
 // are listed as unplaced.
-func (sim *simulation) downOnDeadHosts(missed map[topology.CopyKey]bool) (list []topology.Down) {
+func (sim *simulation) copiesLeftOnDeadHosts(missed map[topology.CopyKey]bool) (list []topology.Down) {
 	for _, h := range sim.state.Hosts() {
 		if sim.obs.Hosts[h.Name].Alive {
 			continue
@@ -291,7 +291,7 @@ func (h *hostPlan) capacityState() string {
 	}
 }
 
-// reflexesToStage returns the reflexes that a PutIntents would stage.
+// reflexesToStage returns the reflex rules that the PutIntents command would roll out in stages.
 func reflexesToStage(s *topology.State, c topology.PutIntents) (rules []string) {
 	index := s.Revision() + 1
 	c.Expect = nil

@@ -25,19 +25,19 @@ type simulation struct {
 	origin    map[topology.CopyKey]topology.CopyKey // original names of replaced copies, by new name
 	last      Decision
 	steps     int
-	paced     bool // updates keep their declared pace
+	paced     bool // rollouts keep the pace that their update settings declare
 	converged bool
 }
 
 func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 	sim := &simulation{
-		decide: decideAfterJobs, state: s, obs: obs, index: s.Revision(),
+		decide: decideAssumingJobsSucceed, state: s, obs: obs, index: s.Revision(),
 		applied: map[string]uint64{}, removed: map[string]bool{}, reasons: map[topology.CopyKey]string{}, origin: map[topology.CopyKey]topology.CopyKey{},
 	}
 
-	sim.state = s.WithoutPolicies()                  // the packages may not be pushed or signed yet
+	sim.state = s.WithoutPolicies()                  // skip the policies, because the packages may not be pushed or signed yet
 	sim.obs.Settled, sim.obs.Now = true, time.Time{} // no time passes, so no run is due
-	sim.obs.CalmFor = longAgo                        // a shut gate that only waits for its delay opens
+	sim.obs.CalmFor = longAgo                        // skip the delay after which a shut failure gate reopens
 	sim.obs.Taken, sim.obs.TakenUnknown = nil, false
 
 	sim.obs.Hosts = maps.Clone(obs.Hosts)
@@ -48,7 +48,7 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 		if isResponsive(o) { // ignore a slightly late report
 			o.ReportAge, o.Suspect, o.WellFor = 0, false, longAgo
 		}
-		o.Ingress = false // no update waits for this host's request counts
+		o.Ingress = false // simulated rollouts must not wait for this host's request counts
 		sim.obs.Hosts[name] = o
 	}
 	return sim
@@ -87,7 +87,7 @@ func (sim *simulation) remove(hosts []string) *topology.Rejected {
 	for _, name := range hosts {
 		h, ok := sim.state.Host(name)
 		if !ok {
-			continue // named twice
+			continue // the host is listed twice, and was already removed
 		}
 		if err := sim.apply(topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID}}); err != nil {
 			return err
@@ -186,8 +186,8 @@ func (sim *simulation) replacementsByOrigin() map[topology.CopyKey]topology.Plac
 	return out
 }
 
-// maxSteps returns the limit of decisions. Without pacing, a copy needs a few steps and large
-// changes come in batches. With pacing, the limit is about one second of work.
+// maxSteps returns the maximum number of decisions in a simulation. If rollouts keep their declared pace, the limit amounts
+// to about one second of computation. Otherwise it allows a few decisions for each batch of maxOps copies.
 func (sim *simulation) maxSteps() int {
 	copies := sim.state.NumPlacements()
 	for e := range sim.state.AppEntries() {
@@ -209,7 +209,7 @@ func (sim *simulation) applyAssignments() {
 	for e, index := range sim.state.EachHost() {
 		o := sim.obs.Hosts[e.Name]
 		if len(transfers) > 0 && isResponsive(o) {
-			o.Transfers = transfersTo(transfers, e.Name)
+			o.Transfers = simulatedTransferReports(transfers, e.Name)
 			sim.obs.Hosts[e.Name] = o
 		}
 		if taken, ok := sim.applied[e.Name]; !isResponsive(o) || ok && taken == index {
@@ -231,8 +231,8 @@ func (sim *simulation) applyAssignments() {
 	}
 }
 
-// transfersTo returns the transfers to a host with all their data copied.
-func transfersTo(transfers []topology.AppTransfer, host string) map[uint64]topology.TransferObs {
+// simulatedTransferReports returns simulated reports for the transfers to a host, as if all their data had been copied.
+func simulatedTransferReports(transfers []topology.AppTransfer, host string) map[uint64]topology.TransferObs {
 	out := map[uint64]topology.TransferObs{}
 	for _, x := range transfers {
 		if x.To == host {

@@ -12,8 +12,9 @@ const maxNeighbours = 16
 
 func (a *appPlan) inComposeProject() bool { return a.Spec.Service != "" && a.Set != "" }
 
-// findProjectNeighbours records, for each Compose service with data, the first maxNeighbours such services of its project,
-// which it prefers to share a host with. Services with peers are left out, because they spread instead.
+// findProjectNeighbours records which other services each Compose service with data prefers to share a host with. Those are
+// the first maxNeighbours services with data in its project. Clustered services (peers = true) are left out, because they
+// spread instead.
 func (v *meshView) findProjectNeighbours() {
 	var projects map[string][]*appPlan
 	for _, a := range v.apps {
@@ -40,15 +41,15 @@ func (v *meshView) findProjectNeighbours() {
 // were on h.
 func (a *appPlan) countProjectAppsElsewhere(h *hostPlan) (count int) {
 	for _, other := range a.neighbours {
-		if other != a && (a.group == nil || other.group != a.group) && !other.wouldBeOn(h) {
+		if other != a && (a.group == nil || other.group != a.group) && !other.isOrCouldBePlacedOn(h) {
 			count++
 		}
 	}
 	return count
 }
 
-// wouldBeOn reports whether an app has its data on a host, or still needs a host and could use this one.
-func (a *appPlan) wouldBeOn(h *hostPlan) bool {
+// isOrCouldBePlacedOn reports whether an app has its data on a host, or still needs a host and could use this one.
+func (a *appPlan) isOrCouldBePlacedOn(h *hostPlan) bool {
 	switch {
 	case a.dataTarget != nil:
 		return a.dataTarget == h
@@ -63,7 +64,7 @@ func (a *appPlan) wouldBeOn(h *hostPlan) bool {
 	case a.group != nil:
 		return a.group.refusal(h) == ""
 	}
-	return h.accepts(a.needForGroupMove(0, a.Version, nil))
+	return h.accepts(a.placementNeedForGroupMove(0, a.Version, nil))
 }
 
 // countEmptyMounts counts the directories that a service mounts, and that have no files on a host.

@@ -120,7 +120,7 @@ func TestServicePrefersAPathWithFiles(t *testing.T) {
 	}
 	w.wantHosts("viewer", "box3 box3")
 	view := newMeshView(w.State, w.obs)
-	if host := view.crowdedHost(view.app("viewer")); host != "" {
+	if host := view.hostWithAllCopies(view.app("viewer")); host != "" {
 		t.Errorf("a rebalance would take a copy from %s to an empty directory", host)
 	}
 	w.Put(NewApp("plain", 3, mounts))

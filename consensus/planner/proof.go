@@ -21,14 +21,14 @@ type testRestorePlanner struct {
 	view  *meshView
 	draft *draft
 
-	running []topology.OneOff // running proofs, including those that this decision begins
+	running []topology.OneOff // running test restores, including those that this decision begins
 }
 
 func (p *testRestorePlanner) plan() {
 	p.endDumpLoadsOnDeadHosts()
 	p.running = p.view.state.RunningProofs()
 	for _, o := range p.running {
-		if host := p.view.byName[o.Host]; !host.obs.Alive { // the proof is due again, on another host
+		if host := p.view.byName[o.Host]; !host.obs.Alive { // end the test restore, so that it becomes due again on another host
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
 		}
 	}
@@ -51,10 +51,10 @@ func (p *testRestorePlanner) planCopy(a *appPlan, h topology.Home, b intent.Back
 		return
 	}
 	if saved := (&statusBuilder{view: p.view}).backupStatus(a, h, b); saved.Taken.IsZero() {
-		return // a late backup is reported separately
+		return // there is no backup to test yet; an overdue backup is reported elsewhere
 	}
 
-	// A proof waits for its best host to be free, because another host may lack the disk space.
+	// A test restore waits until its best host is free, because another host may lack the disk space.
 	host := p.view.testRestoreHost(a, h)
 	if host == nil || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.Host == host.Name }) {
 		return
@@ -83,21 +83,21 @@ func nextTestRestoreTime(app topology.App, n int, v intent.Verify) time.Time {
 }
 
 // testRestoreHost returns the host for the test restore of a copy's backup, or nil. The host must be trusted with the
-// backup, and be the copy's home or a host to which the copy could be restored.
+// backup. It must also have the copy's data, or be a host to which the copy could be restored.
 func (v *meshView) testRestoreHost(a *appPlan, h topology.Home) *hostPlan {
 	home := v.homeHost(&h)
 	size, _ := dataUsage(home, a.copyKey(h), h.Checkpoint)
 	rank := func(host *hostPlan) []int64 {
-		// A program that is installed on the hosts is certain to exist only on the home. An image or an artifact is
-		// tested elsewhere, so that the test does not compete with the copy.
+		// An app that runs a preinstalled program is best tested on the copy's own host, the only one certain to have the
+		// program. An image or an artifact is tested elsewhere, so that the test does not compete with the copy.
 		suits := (host == home) == (a.Spec.Run.Image == "" && a.Spec.Run.Artifact == "")
 		return []int64{int64(countIf(host.obs.Free > 2*size)), int64(countIf(suits)), host.obs.Free}
 	}
 
 	var best *hostPlan
 	for _, host := range v.hosts {
-		trusted := !host.Worker && (host == home || a.allowsHolder(host))
-		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsLevel(topology.RepairLevel) || host != home && a.recoveryRefusal(h, host) != "" {
+		trusted := !host.Worker && (host == home || a.allowsMirrorOn(host))
+		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsFeatureLevel(topology.RepairLevel) || host != home && a.recoveryRefusal(h, host) != "" {
 			continue
 		}
 		if best == nil || slices.Compare(rank(host), rank(best)) > 0 {

@@ -9,7 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// maxCopiesPerHost returns how many copies an app can lose at once and keep its quorum.
+// maxCopiesPerHost returns how many of an app's copies may share a host, so that the app keeps its quorum if that host
+// fails. It returns math.MaxInt for an app without a quorum.
 func (a *appPlan) maxCopiesPerHost() int {
 	if !a.hasPeers || a.minReady == 0 {
 		return math.MaxInt
@@ -35,8 +36,9 @@ func (a *appPlan) risksQuorumOn(n int, h *hostPlan) bool {
 	return others >= most
 }
 
-// findMemberTargets returns the hosts to which copies of an app with a quorum are moving with their data, by copy number.
-func (v *meshView) findMemberTargets(a *appPlan) map[int]*hostPlan {
+// quorumMemberDestinations returns the destination hosts of an app's data transfers, by copy number. It returns nil if the app has
+// no quorum to protect.
+func (v *meshView) quorumMemberDestinations(a *appPlan) map[int]*hostPlan {
 	if a.maxCopiesPerHost() == math.MaxInt {
 		return nil
 	}
@@ -64,9 +66,10 @@ func Crowding(s *topology.State, obs topology.Observations, key topology.CopyKey
 	return a.quorumRiskText(host)
 }
 
-// quorumSafeHost returns a host that could take copy n without getting more copies than the app's quorum can lose, or "".
+// quorumSafeHost returns a host that could take copy n, and whose failure would then not break the app's quorum. It returns
+// "" if there is none.
 func (sc *scheduler) quorumSafeHost(a *appPlan, n int) string {
-	need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+	need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 	need.home, need.goal, need.moving = nil, "", true
 	if to := sc.choose(need); to != nil && !a.risksQuorumOn(n, to) {
 		return to.Name
@@ -88,7 +91,7 @@ func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
 		return nil
 	}
 	st := &topology.QuorumStatus{MinReady: a.minReady}
-	for _, c := range slices.Backward(a.sortSelectedLast(a.copies)) { // the last match is the cheapest to move
+	for _, c := range slices.Backward(a.sortPrimariesLast(a.copies)) { // the last match wins, which is the copy with the least important role
 		if a.risksQuorumOn(c.N, c.host) {
 			st.Crowded, st.CrowdedHost, st.Spare = c.Key().String(), c.Host, sb.scheduler.quorumSafeHost(a, c.N)
 		}
@@ -102,7 +105,8 @@ func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
 	return st
 }
 
-// MemberWarnings returns a line for each app with peers whose count a declaration changes.
+// MemberWarnings returns a warning for each clustered app (peers = true) whose count the declarations would change, because
+// the mesh does not update the app's own member list.
 func MemberWarnings(s *topology.State, in intent.Intents) (warnings []string) {
 	for _, spec := range in.Apps {
 		app, _ := s.App(spec.Name)
@@ -118,8 +122,8 @@ func MemberWarnings(s *topology.State, in intent.Intents) (warnings []string) {
 	return warnings
 }
 
-// losesNothingIfEmptied reports whether a copy only dumps another app, and can start empty by itself. In a group, that
-// would also leave the data of the other members behind.
+// losesNothingIfEmptied reports whether a copy can restart with empty volumes at no loss, because it has no data and only
+// dumps that of another app. It is false if other copies in its group have data, which an empty start would leave behind.
 func (a *appPlan) losesNothingIfEmptied(h topology.Home) bool {
 	return a.DumpsAnotherApp(h) && (a.group == nil || len(a.group.homes) == 1)
 }
@@ -129,8 +133,8 @@ func (a *appPlan) hasReadyPeer(n int) bool {
 	return a.Spec.HasPeers() && slices.ContainsFunc(a.copies, func(peer *copyPlan) bool { return peer.N != n && peer.ready })
 }
 
-// restoreOverwritesOthers reports whether a restore of a copy's backup would replace more than the copy's own data. Peers
-// replicate the load of a dump like any other write.
+// restoreOverwritesOthers reports whether a restore of a copy's backup would replace more than the copy's own data. For
+// example, a clustered app replicates a restored dump to its other copies like any other write.
 func (a *appPlan) restoreOverwritesOthers(h topology.Home) bool {
 	b, _ := a.Spec.Backup()
 	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(h.N) || a.DumpsAnotherApp(h))

@@ -9,26 +9,26 @@ import (
 // minCopiesForRanking is the number of remaining new copies from which presorting the hosts pays off.
 const minCopiesForRanking = 3
 
-// hostRanking keeps the hosts sorted while an app gets many new copies of one version, so that a copy does not cost a pass
-// over all hosts. For the copies that it covers, it chooses the same host as scheduler.choose. It stays valid only if
-// each new placement is passed to recordPlacement.
+// hostRanking keeps the hosts sorted by score while an app gets many new copies of one version, to avoid scanning all hosts
+// for each copy. Where isValidFor holds, it picks the same host as that scan would. Each new placement must be passed to
+// recordPlacement.
 type hostRanking struct {
 	version  string
-	typical  *placementNeed            // the requirements of a copy that has no data and has run nowhere
-	reported map[topology.CopyKey]bool // copies that a host still reports; the scheduler prefers that host
-	groups   map[string]*rankGroup     // by the value of the spread label; without that label, the only key is ""
+	typical  *placementNeed                // the requirements of a copy that has no data and has run nowhere
+	reported map[topology.CopyKey]bool     // copies that a host still reports; the scheduler prefers that host
+	groups   map[string]*spreadDomainHosts // hosts by their value of the place.spread label; one group "" if that is unset
 }
 
-// rankGroup holds the hosts with one value of the spread label that accept a typical copy.
-type rankGroup struct {
+// spreadDomainHosts holds the hosts with one value of the spread label that accept a typical copy.
+type spreadDomainHosts struct {
 	copies int     // the app's copies on all hosts with this label value
-	hosts  []score // best first; the scores omit spread
+	hosts  []score // scores of the hosts, best first, with the spread field left at 0
 }
 
 func newRanking(v *meshView, a *appPlan, version string) *hostRanking {
 	r := &hostRanking{
-		version: version, typical: a.needFor(topology.CopyKey{App: a.Spec.Name, N: -1}, version, nil),
-		reported: map[topology.CopyKey]bool{}, groups: map[string]*rankGroup{},
+		version: version, typical: a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: -1}, version, nil),
+		reported: map[topology.CopyKey]bool{}, groups: map[string]*spreadDomainHosts{},
 	}
 	for _, h := range v.hosts {
 		for key := range h.obs.Copies {
@@ -46,13 +46,13 @@ func newRanking(v *meshView, a *appPlan, version string) *hostRanking {
 	return r
 }
 
-func (r *hostRanking) groupOf(h *hostPlan) *rankGroup {
+func (r *hostRanking) groupOf(h *hostPlan) *spreadDomainHosts {
 	a, value := r.typical.app, ""
 	if a.Spec.Place.Spread != "" {
 		value = h.obs.Labels[a.Spec.Place.Spread]
 	}
 	if r.groups[value] == nil {
-		r.groups[value] = &rankGroup{copies: a.copiesInSpreadDomainOf(h)}
+		r.groups[value] = &spreadDomainHosts{copies: a.copiesInSpreadDomainOf(h)}
 	}
 	return r.groups[value]
 }

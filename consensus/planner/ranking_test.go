@@ -55,7 +55,7 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 				if n == first {
 					ranks = newRanking(p.view, a, a.Version)
 				}
-				need := a.needFor(CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+				need := a.placementNeedFor(CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 				want := p.scheduler.choose(need)
 				if ranks.isValidFor(p.view, need) {
 					if compared++; p.view.byName[ranks.best()] != want {

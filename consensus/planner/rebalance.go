@@ -19,8 +19,8 @@ const (
 	epsilon = 1e-9
 )
 
-// balanceCriterion ranks the criterion that a move improves, lowest first. No move worsens a higher
-// criterion, so rebalancing terminates.
+// balanceCriterion is the measure of balance that a move improves. The constants are in rising order of importance. No move
+// worsens a more important criterion, so rebalancing terminates.
 type balanceCriterion int
 
 const (
@@ -38,7 +38,7 @@ type balanceMove struct {
 	need    *placementNeed
 	to      *hostPlan
 	rank    balanceCriterion
-	gain    float64 // the size of the improvement within its rank
+	gain    float64 // how much the move improves its balance criterion
 	loadGap float64 // difference in load between the two hosts; breaks ties
 }
 
@@ -155,14 +155,14 @@ func (p *balancePlanner) bestMove() *balanceMove {
 	return best
 }
 
-// crowdedHost returns the host that runs all copies of an app, if rebalancing is off but would move one of them if it
-// were on. Otherwise it returns "".
-func (v *meshView) crowdedHost(a *appPlan) string {
+// hostWithAllCopies returns the host that runs all copies of an app, or "". It names the host only if rebalancing is off, and
+// turning it on would move one of the copies.
+func (v *meshView) hostWithAllCopies(a *appPlan) string {
 	if len(a.copies) < 2 || a.copies[0].host.copiesByApp[a.Spec.Name] < len(a.copies) || v.state.Rebalance().Moves > 0 || !a.mayRebalance() {
 		return ""
 	}
 	c := a.copies[0]
-	n := a.needForMove(c)
+	n := a.placementNeedForMove(c)
 	if slices.ContainsFunc(v.hosts, func(to *hostPlan) bool { return to.accepts(n) && a.balanceMoveTo(c, n, to, false) != nil }) {
 		return c.Host
 	}
@@ -172,7 +172,7 @@ func (v *meshView) crowdedHost(a *appPlan) string {
 // mayRebalance reports whether an app may be rebalanced: no change is under way, and its copies are healthy and not bound
 // to their hosts or numbers.
 func (a *appPlan) mayRebalance() bool {
-	return !a.frozen && a.movesStartFirst() && len(a.replacements) == 0 &&
+	return !a.frozen && a.usesStartFirstMoves() && len(a.replacements) == 0 &&
 		!slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.healthy || c.done || c.Leaving != "" })
 }
 
@@ -255,7 +255,8 @@ func (a *appPlan) balanceGain(from, to *hostPlan, across bool) (balanceCriterion
 	return a.balanceGainAcrossApps(from, to)
 }
 
-// balanceGainAcrossApps is gain for the criteria that count the copies of all apps: fullness and number of copies.
+// balanceGainAcrossApps returns which of the criteria that span all apps a move improves, and by how much: the hosts'
+// fullness, or their total number of copies.
 func (a *appPlan) balanceGainAcrossApps(from, to *hostPlan) (balanceCriterion, float64) {
 	res := a.Versions[a.Version].Resources
 	asks := res.CPU > 0 || res.Memory > 0

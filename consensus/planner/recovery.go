@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// recoveryPlanner starts copies on data from a mirror, a backup or kept data. It also moves the data of
+// recoveryPlanner restarts copies from a mirror, a backup, or leftover data that a host has kept. It also moves the data of
 // copies that are not placed.
 type recoveryPlanner struct {
 	view      *meshView
@@ -48,7 +48,8 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 	}
 }
 
-// moveJob drops a job's placement once its run has ended, and continues the move as one of data without a placement.
+// moveJob continues the move of a job with data once its run has ended. It removes the job's placement, and then moves the
+// data alone.
 func (p *recoveryPlanner) moveJob(a *appPlan, x topology.Transfer) {
 	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) && p.view.state.Level() >= topology.LineageLevel {
 		p.draft.drop(a, c)
@@ -76,10 +77,10 @@ func (p *recoveryPlanner) undoDumpLoad(a *appPlan, h topology.Home) {
 	p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
 }
 
-// failOver begins the recovery of a singleton whose home has been lost for long enough.
+// failOver begins to recover a singleton from its mirror, once the host with its data has been lost for long enough.
 func (p *recoveryPlanner) failOver(a *appPlan, h topology.Home) {
 	m, _ := a.Spec.Mirror()
-	if home := p.view.homeHost(&h); !a.Spec.Singleton || a.Stopped || home != nil && !p.draft.isLongLost(a, home, m) {
+	if home := p.view.homeHost(&h); !a.Spec.Singleton || a.Stopped || home != nil && !p.draft.isDownPastMirrorTimeout(a, home, m) {
 		return
 	}
 	if a.frozen || p.gate.blocksMoves() || a.lease.live {
@@ -115,14 +116,14 @@ func (v *meshView) unreportedMirrorHolder(h topology.Home) string {
 
 // failoverRefusal returns why on_loss must not fail over to the newest mirror of a copy or its group, or "".
 func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
-	for _, h := range a.homesSharingHolders(h) {
+	for _, h := range a.dataMirroredTogether(h) {
 		a := v.app(h.App)
 		m, _ := a.Spec.Mirror()
 		holder, o := v.newestMirror(a, h.Home)
-		age, most := v.lastWrite(a, h.Home).Sub(timeFromMillis(o.Taken)), cmp.Or(m.MaxAge.Std(), mirrorLateAge(m, o))
+		age, most := v.lastWrite(a, h.Home).Sub(timeFromMillis(o.Taken)), cmp.Or(m.MaxAge.Std(), mirrorOverdueThreshold(m, o))
 		switch {
 		case o.Taken == 0 || !a.Spec.BeginsFromMirror():
-		case !v.mirrorsCurrentData(a, h.Home, o):
+		case !v.isMirrorOfCurrentData(a, h.Home, o):
 			return fmt.Sprintf("the mirror on %s has data that %s has since replaced", holder.Host, h.Key())
 		case age > most:
 			return fmt.Sprintf("the mirror of %s on %s was %s old when %s was lost, and mirror.max_age allows %s", h.Key(), holder.Host, age.Round(time.Second), h.Host, most.Round(time.Second))
@@ -136,7 +137,7 @@ func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
 func RenewedAtPrecision(state *topology.State, app string) time.Duration {
 	if a, ok := state.AppEntry(app); ok {
 		if m, ok := a.Spec.Mirror(); ok {
-			return cmp.Or(m.MaxAge.Std(), mirrorLateAge(m, topology.MirrorObs{})) / 10
+			return cmp.Or(m.MaxAge.Std(), mirrorOverdueThreshold(m, topology.MirrorObs{})) / 10
 		}
 	}
 	return 0
@@ -182,7 +183,7 @@ func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer)
 	case !got.Done:
 	case c == nil, a.IsJob() && (lost || c.Stopped && c.isConfirmedStopped()):
 		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: h.N}, ID: x.ID, Arrived: true})
-	case a.IsJob(): // the job's run ends first
+	case a.IsJob(): // wait until the job's current run has ended
 	case !lost && !c.Stopped:
 		if c.host.reporting {
 			next := c.Placement
@@ -191,7 +192,7 @@ func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer)
 		}
 	case (lost || c.isConfirmedStopped()) && !c.mayRunUnderLease():
 		c.host.release(a, c.Placement)
-		next := a.recoveryNeed(h).placeOn(to, c.Version)
+		next := a.placementNeedForRecovery(h).placeOn(to, c.Version)
 		c.host.reserve(a, c.Placement)
 		p.draft.put(a, c, next, "it starts from "+x.Source.String())
 		p.draft.ops[len(p.draft.ops)-1].transfer = x.ID
@@ -207,12 +208,12 @@ func (a *appPlan) copyByNumber(n int) *copyPlan {
 	return nil
 }
 
-// recoveryNeed returns a copy's requirements for the target of a recovery.
-func (a *appPlan) recoveryNeed(h topology.Home) *placementNeed {
+// placementNeedForRecovery returns a copy's requirements for the target of a recovery.
+func (a *appPlan) placementNeedForRecovery(h topology.Home) *placementNeed {
 	if c := a.copyByNumber(h.N); c != nil {
-		return a.needForMove(c)
+		return a.placementNeedForMove(c)
 	}
-	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: h.N}, a.Version, nil)
+	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: h.N}, a.Version, nil)
 	n.home, n.moving = nil, true
 	return n
 }
@@ -229,7 +230,7 @@ func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
 	case c != nil && c.host == to && to.obs.Alive:
 		return ""
 	}
-	return to.refusal(a.recoveryNeed(h))
+	return to.refusal(a.placementNeedForRecovery(h))
 }
 
 // recoveryHost returns the preferred host if it takes a recovered copy, or else the best other one, or nil.
@@ -241,7 +242,7 @@ func (sc *scheduler) recoveryHost(a *appPlan, h topology.Home, preferred string)
 	if a.group != nil {
 		return sc.bestOtherHost(a.group)
 	}
-	n := a.recoveryNeed(h)
+	n := a.placementNeedForRecovery(h)
 	n.avoidHosts = append(n.avoidHosts, taken...)
 	return sc.choose(n)
 }
@@ -256,8 +257,9 @@ func (v *meshView) hostsOfOtherCopies(a *appPlan, h topology.Home) (hosts []stri
 	return hosts
 }
 
-// Recovery fills in a user's request to start a copy from a backup, from kept data or, if c has no Source, from its
-// newest mirror. If c has no Host, Recovery prefers the holder of the mirror, or else the copy's home.
+// Recovery completes c, a user's request to recover a copy, by choosing what the user left open. If c names no Source, such
+// as a backup or kept data, the source is the newest mirror. If c names no Host, Recovery prefers the host of the source, or
+// else the host that had the copy's data.
 func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy) (topology.MoveCopy, error) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)
@@ -281,8 +283,8 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 	}
 
 	c.Source = view.limitToFeatureLevel(c.Source)
-	if g := a.group; g != nil && c.Host == "" && len(g.moves) > 0 && g.leadTransfer().Recovers() {
-		c.Host = g.leadTransfer().To
+	if g := a.group; g != nil && c.Host == "" && len(g.moves) > 0 && g.templateTransfer().Recovers() {
+		c.Host = g.templateTransfer().To
 	}
 	if to := view.byName[c.Host]; to != nil {
 		if why := a.recoveryRefusal(h, to); why != "" {
@@ -297,10 +299,10 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 		return c, errors.New("its app has one copy on each host, and no host without a copy takes it; join another host")
 	}
 	if to == nil && a.group != nil {
-		return c, errors.New("no host takes its " + a.group.String() + ": " + sc.otherHostRefusal(a.group))
+		return c, errors.New("no host takes its " + a.group.String() + ": " + sc.whyOtherHostsRefuseGroup(a.group))
 	}
 	if to == nil {
-		return c, errors.New(sc.refusal(a.recoveryNeed(h)))
+		return c, errors.New(sc.refusal(a.placementNeedForRecovery(h)))
 	}
 	c.Host = to.Name
 	return c, nil

@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// RecoveryWarnings returns the risks of c, a result of Recovery, as one line each for the user.
+// RecoveryWarnings returns one warning for the user for each risk of the recovery c, as prepared by Recovery.
 func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)
 	h, _ := a.Home(c.N)
 	key := a.copyKey(h)
-	if view.mayStillWriteAtHome(a, h) {
+	if view.mayStillWriteOnOldHost(a, h) {
 		out = append(out, fmt.Sprintf("if %s is only cut off, %s runs on there, and there are two writers; switch %[1]s off first", h.Host, key))
 	}
 	if cp := a.copyByNumber(h.N); c.Source.Dump != "" && (a.Stopped || slices.Contains(a.StoppedCopies, h.N) || cp == nil && view.isDataAvailable(h)) {
@@ -29,30 +29,31 @@ func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.M
 	if c.Source.Holder.ID != 0 {
 		out = append(out, view.mirrorWarnings(a, h, newest)...)
 	} else if !view.isDataAvailable(h) && newest.Taken > c.Source.Taken {
-		fromMirror := startFromIt(fmt.Sprintf("ganglion move %s %s --from-mirror", key, c.Host), timeFromMillis(newest.Taken))
+		fromMirror := startFromNewerDataRemedy(fmt.Sprintf("ganglion move %s %s --from-mirror", key, c.Host), timeFromMillis(newest.Taken))
 		out = append(out, fmt.Sprintf("%s is newer; %s", view.mirrorSource(holder, newest), fromMirror))
 	}
 	if k := bestKeptData(view.keptDataOf(a.Spec, h.N)); !view.isDataAvailable(h) && k.ID != c.Source.Kept && k.Relation != topology.RelationUnrelated &&
 		cmp.Or(compareLineages(k.Lineage, c.Source.Lineage), k.Written.Compare(timeFromMillis(c.Source.Taken))) > 0 {
-		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromIt(k.RestoreCommand(), k.Written)))
+		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromNewerDataRemedy(k.RestoreCommand(), k.Written)))
 	}
 	return out
 }
 
-// startFromIt returns the remedy that starts a copy from the data that a warning has just named.
-func startFromIt(command string, taken time.Time) topology.Remedy {
+// startFromNewerDataRemedy returns the remedy that starts a copy from the data that a warning has just named.
+func startFromNewerDataRemedy(command string, taken time.Time) topology.Remedy {
 	return topology.Remedy{Does: "start from it", Command: command, Harm: topology.HarmWrites, Since: taken}
 }
 
-// mayStillWriteAtHome reports whether a copy or its group may still write on a home that the mesh cannot reach.
-func (v *meshView) mayStillWriteAtHome(a *appPlan, h topology.Home) bool {
+// mayStillWriteOnOldHost reports whether a copy or its group may still be writing to the old data, on a host that the mesh
+// cannot reach.
+func (v *meshView) mayStillWriteOnOldHost(a *appPlan, h topology.Home) bool {
 	gone, _ := v.state.Revoked(h.HostID)
 	home := v.homeHost(&h)
 	return (home != nil && !home.reporting || len(gone.Unproved) > 0) && slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
 }
 
 func (v *meshView) mirrorWarnings(a *appPlan, h topology.Home, o topology.MirrorObs) (out []string) {
-	if h.Checkpoint.Missing == "" && !v.mirrorsCurrentData(a, h, o) {
+	if h.Checkpoint.Missing == "" && !v.isMirrorOfCurrentData(a, h, o) {
 		out = append(out, "the mirror has data that "+a.copyKey(h).String()+" has since replaced")
 	}
 	if o.Emptied != "" {
@@ -66,7 +67,8 @@ func (v *meshView) mirrorWarnings(a *appPlan, h topology.Home, o topology.Mirror
 	return out
 }
 
-// PeerWarnings returns a warning if one copy is to start from older data beside peers that are ready.
+// PeerWarnings returns a warning if one copy of a clustered app is to be restored to older data while its other copies are
+// ready.
 func PeerWarnings(s *topology.State, obs topology.Observations, key topology.CopyKey, from topology.Source) []string {
 	a := newMeshView(s, obs).app(key.App)
 	if !a.hasReadyPeer(key.N) {
@@ -79,8 +81,8 @@ func PeerWarnings(s *topology.State, obs topology.Observations, key topology.Cop
 	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; %s", key, restoreAll)}
 }
 
-// ProjectWarnings warns, when a copy starts from its mirror, of the other data in its Compose project that waits for
-// the same host.
+// ProjectWarnings returns warnings for a copy that is recovered from its mirror. Each names another copy in the same Compose
+// project whose data is unavailable on the same host, and which has a mirror too.
 func ProjectWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)

@@ -19,17 +19,17 @@ type DataRemoval struct {
 func Removal(s *topology.State, obs topology.Observations, host string) (r DataRemoval) {
 	view := newMeshView(s, obs)
 	sc, own := &scheduler{view, newFailureGate(view)}, view.byName[host]
-	moves, stay := sc.evacuate(own, true) // crowding is allowed: too few hosts will be left, and a trouble reports that
+	moves, stay := sc.evacuate(own, true) // accept a risk to app quorums: too few hosts may be left, and an alert reports it
 	for _, a := range view.apps {
 		for _, h := range a.Homes {
 			key := a.copyKey(h)
-			if why := view.lastMirrorReason(own, a, h); why != "" {
+			if why := view.whyMirrorBlocksRemoval(own, a, h); why != "" {
 				r.Stay = append(r.Stay, topology.Unplaced{Copy: key, Reason: why})
 			}
 			if !h.IsOn(own.Host) || a.Spec.PerHost || h.Checkpoint.Missing != "" && a.group == nil {
 				continue
 			}
-			move, why := sc.removalMove(a, h, moves, stay)
+			move, why := sc.dataMoveForHostRemoval(a, h, moves, stay)
 			switch {
 			case why == "":
 				r.Waits = cmp.Or(r.Waits, "the data of "+key.String()+" moves to another host")
@@ -42,9 +42,9 @@ func Removal(s *topology.State, obs topology.Observations, host string) (r DataR
 	return r
 }
 
-// removalMove returns the move to begin for the data at home h, if one is due, or why the data cannot leave. moves and
-// stay are the results of evacuate for the placed copies.
-func (sc *scheduler) removalMove(a *appPlan, h topology.Home, moves []topology.MoveCopy, stay []topology.Unplaced) (_ []topology.MoveCopy, why string) {
+// dataMoveForHostRemoval returns the move that takes one copy's data off a host that is being removed, or why the data cannot leave. It
+// returns neither if no move needs to begin now. moves and stay are the evacuation plan for the host's placed copies.
+func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, h topology.Home, moves []topology.MoveCopy, stay []topology.Unplaced) (_ []topology.MoveCopy, why string) {
 	key := a.copyKey(h)
 	if x, ok := sc.view.state.Transfer(key); ok {
 		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why
@@ -60,16 +60,16 @@ func (sc *scheduler) removalMove(a *appPlan, h topology.Home, moves []topology.M
 		return nil, "its last move failed, " + h.Stayed
 	case a.group != nil, a.copyByNumber(h.N) != nil && !a.IsJob():
 		return slices.DeleteFunc(slices.Clone(moves), func(m topology.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
-	case a.copyByNumber(h.N) != nil: // the drain ends the placement of a job
+	case a.copyByNumber(h.N) != nil: // a job's data moves only after the drain has removed the job's placement
 		return nil, ""
 	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
 		_, votes := sc.view.obs.Voters[x.Name]
-		return votes && !x.supportsLevel(topology.LineageLevel)
+		return votes && !x.supportsFeatureLevel(topology.LineageLevel)
 	}):
 		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
 	}
 
-	n := a.recoveryNeed(h)
+	n := a.placementNeedForRecovery(h)
 	n.avoidHosts = []string{h.Host}
 	if to := sc.choose(n); to != nil {
 		return []topology.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
@@ -77,21 +77,23 @@ func (sc *scheduler) removalMove(a *appPlan, h topology.Home, moves []topology.M
 	return nil, sc.refusal(n)
 }
 
-// lastMirrorReason returns a reason if a host has the newest mirror of a copy whose own data is out of reach.
-func (v *meshView) lastMirrorReason(host *hostPlan, a *appPlan, h topology.Home) string {
+// whyMirrorBlocksRemoval returns why a host must not be removed, if it has the newest mirror of a copy whose own data is
+// unavailable. Otherwise it returns "".
+func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, h topology.Home) string {
 	if holder, _ := v.newestMirror(a, h); holder.Host != host.Name || v.isDataAvailable(h) {
 		return ""
 	}
 	return "its data on " + h.Host + " is out of reach, and this host has its newest mirror"
 }
 
-// isDataAvailable reports whether the home of a copy answers, and has its data.
+// isDataAvailable reports whether the host that stores a copy's data is alive, and none of that data is missing.
 func (v *meshView) isDataAvailable(h topology.Home) bool {
 	home := v.homeHost(&h)
 	return home != nil && home.obs.Alive && h.Checkpoint.Missing == ""
 }
 
-// advanceUnplacedTransfer advances an Unplaced transfer. It returns a reason if the transfer must be aborted.
+// advanceUnplacedTransfer advances the data transfer of a copy that has no placement. It returns a reason if the transfer
+// must be aborted.
 func (p *recoveryPlanner) advanceUnplacedTransfer(a *appPlan, h topology.Home, x topology.Transfer) (ended string) {
 	to, from := p.view.byName[x.To], p.view.homeHost(&h)
 	got := to.obs.Transfers[x.ID]

@@ -51,7 +51,7 @@ func (p *replacementPlanner) stillWanted(c, old *copyPlan) bool {
 	if c.Relief.Balance {
 		return p.view.state.Rebalance().Moves > 0
 	}
-	// Even a cordon that the mesh no longer acts on may mean that the old copy is unusable.
+	// Check the cordon that the host reports, even if the mesh now ignores cordons: the old copy may still be unusable.
 	return old.isAskedToLeave() || old.host.obs.Cordon != "" || old.host.obs.Unreachable
 }
 
@@ -88,7 +88,7 @@ func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 	case !a.isHostLost(c.host):
 		p.draft.wakeAfter(a.timeUntilLost(c.host))
 	case p.gate.blocksMoves():
-		p.draft.withholdByGate(c.host, c)
+		p.draft.recordBlockedByFailureGate(c.host, c)
 	default:
 		p.draft.drop(a, c)
 	}
@@ -102,8 +102,8 @@ func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 	if !c.healthy || c.host.obs.Suspect || held {
 		return false
 	}
-	if !c.Relief.Balance && !old.isAskedToLeave() { // only a cordon asks for this replacement
-		if !old.leavesCordon() && !a.isHostLost(old.host) || p.view.isLastReachableCopy(old) {
+	if !c.Relief.Balance && !old.isAskedToLeave() { // the only reason for this replacement is a cordon on the old copy's host
+		if !old.shouldLeaveCordonedHost() && !a.isHostLost(old.host) || p.view.isLastReachableCopy(old) {
 			return false
 		}
 	} else if !old.host.reporting && !(a.replacesLost && a.isHostLost(old.host)) {
@@ -148,8 +148,8 @@ func (p *replacementPlanner) start(a *appPlan, n *placementNeed, to *hostPlan, r
 	p.draft.add(a, next)
 }
 
-// freeNumber returns the lowest copy number that is unused and has no orphan. Taking the
-// lowest keeps numbers from rising with every move.
+// freeNumber returns the lowest copy number that is unused, even by a leftover process (an orphan). Taking the lowest keeps
+// numbers from rising with every move.
 func (p *replacementPlanner) freeNumber(a *appPlan) (int, bool) {
 	for n := range intent.MaxCopies {
 		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped && !a.hasCopyNumber(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
@@ -159,8 +159,8 @@ func (p *replacementPlanner) freeNumber(a *appPlan) (int, bool) {
 	return 0, false
 }
 
-// excludedHosts returns the hosts of hostsClosedToReplacements, plus those that copies have recently left after
-// failures or an eviction.
+// excludedHosts returns the hosts that a new replacement should avoid: those that the app's copies recently left after
+// failures or an eviction, and those that hostsClosedToReplacements lists.
 func (a *appPlan) excludedHosts() []string {
 	hosts := a.hostsClosedToReplacements()
 	for _, c := range a.copies {
@@ -190,7 +190,7 @@ func (p *replacementPlanner) needForReplacement(a *appPlan) (*placementNeed, boo
 	if !ok {
 		return nil, false
 	}
-	n := a.needFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.Version, nil)
+	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.Version, nil)
 	n.avoidHosts = a.excludedHosts()
 	return n, true
 }

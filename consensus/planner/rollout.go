@@ -14,8 +14,8 @@ import (
 // ends by giving its Rollout an outcome.
 func (a *appPlan) isChanging() bool { return a.Rollout.Outcome == "" }
 
-// trialActive reports whether a rollout is testing a new version, and has not been halted.
-func (a *appPlan) trialActive() bool { return a.isChanging() && !a.halted && a.OnTrial() }
+// isTestingNewVersion reports whether a rollout is testing a new version, and has not been halted.
+func (a *appPlan) isTestingNewVersion() bool { return a.isChanging() && !a.halted && a.OnTrial() }
 
 // isRollingBack reports whether the app is returning to the version that was stable before.
 func (a *appPlan) isRollingBack() bool {
@@ -24,7 +24,7 @@ func (a *appPlan) isRollingBack() bool {
 
 // inBlueGreenTrial reports whether a blue-green update is testing the new version in a second set of copies. The first
 // set then stays unchanged.
-func (a *appPlan) inBlueGreenTrial() bool { return a.trialActive() && a.BlueGreen() }
+func (a *appPlan) inBlueGreenTrial() bool { return a.isTestingNewVersion() && a.BlueGreen() }
 
 // rolloutPlanner takes a rollout through its phases and handles its failure.
 type rolloutPlanner struct {
@@ -42,9 +42,9 @@ func (p *rolloutPlanner) setPhase(a *appPlan, next topology.Phase) {
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 }
 
-// begin sets the first phase of a version on trial. Other changes have no phases.
+// begin sets the first phase of a rollout that tests a new version. Other changes, such as restarts, have no phases.
 func (p *rolloutPlanner) begin(a *appPlan) {
-	if !a.trialActive() || a.Rollout.Phase != "" {
+	if !a.isTestingNewVersion() || a.Rollout.Phase != "" {
 		return
 	}
 	first := topology.PhaseRolling
@@ -109,9 +109,10 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 	}
 }
 
-// resumeIfHealthy resumes a held change once all copies have the version and are healthy, so that the change can end. A
-// version on trial stays held, because on_failure = hold leaves that decision to a user. A change that was held at its
-// smoke checks stays held too, because healthy copies do not show that those checks would pass.
+// resumeIfHealthy resumes a change that is on hold once all copies have the version and are healthy, so that the change can
+// end. There are two exceptions. A rollout of an unproved version stays on hold, because on_failure = hold leaves that
+// decision to a user. So does one that stopped at its smoke checks, because healthy copies do not show that those checks
+// would pass.
 func (p *rolloutPlanner) resumeIfHealthy(a *appPlan) {
 	r := a.Rollout
 	if r.Outcome != topology.OutcomeHeld || r.Phase == topology.PhaseSmoke || r.Failed != "" || a.Stopped || a.OnTrial() {
@@ -154,7 +155,8 @@ func deadlineSettingName(spec intent.App) string {
 	return "update.deadline"
 }
 
-// fail applies on_failure: it rolls back, waits for a user, or waits for the copy.
+// fail handles a failed rollout as update.on_failure says: it rolls back, puts the rollout on hold for a user, or waits for
+// the failed copy to recover.
 func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 	r := a.Rollout
 	if r.Reason == "" {
@@ -206,7 +208,7 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 		p.runSmokeChecks(a)
 	case topology.PhaseServing:
 		if !a.greenSetHealthy() {
-			p.setPhase(a, topology.PhaseBeside) // the first set serves until the second one is complete again
+			p.setPhase(a, topology.PhaseBeside) // the old (blue) copies serve until all new (green) ones are healthy again
 		} else if a.passedErrorRateCheck(longAgo) {
 			p.switchBlueGreenSets(a)
 		}
@@ -221,8 +223,8 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 	}
 }
 
-// continueAfterAllHealthy continues a rollout whose copies are all healthy: with the smoke checks if the version is on
-// trial, and then with the switch of a blue-green update or the end of the rollout.
+// continueAfterAllHealthy takes the next step of a rollout whose copies are all healthy. An unproved version first gets its
+// smoke checks. After that, a blue-green update switches to the new copies, and any other rollout ends.
 func (p *rolloutPlanner) continueAfterAllHealthy(a *appPlan) {
 	smoke := slices.ContainsFunc(a.Spec.Checks, func(c intent.Check) bool { return c.Type == intent.CheckSmoke })
 	if smoke && a.Rollout.Phase != topology.PhaseSmoke && a.Stable != a.Version {
@@ -239,12 +241,13 @@ func (p *rolloutPlanner) continueAfterAllHealthy(a *appPlan) {
 	}
 }
 
-// switchBlueGreenSets makes the second set of a blue-green update the regular one, and its version stable.
+// switchBlueGreenSets makes the new (green) copies of a blue-green update the regular ones, and marks their version as
+// stable.
 func (p *rolloutPlanner) switchBlueGreenSets(a *appPlan) {
 	r := a.Rollout
 	r.Phase, r.SmokeN, r.SmokeID, r.Waits = topology.PhaseRemoving, 0, 0, 0
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r, Flip: true})
-	a.halted = true // until the sets are exchanged
+	a.halted = true // change no copies until the blue-green switch is committed
 }
 
 // end records that the change is done, once there are no surge copies left.
@@ -275,8 +278,8 @@ func (a *appPlan) canariesProved() bool {
 			proved++
 		}
 	}
-	if proved == 0 && (a.Spec.PerHost || !a.Surges() || a.surgeSlots() <= 0) && !slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }) {
-		return true // users have stopped all copies, and there are no surge copies
+	if proved == 0 && (a.Spec.PerHost || !a.Surges() || a.wantedSurgeCopies() <= 0) && !slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }) {
+		return true // nothing can act as a canary: users have stopped all copies, and surge is impossible
 	}
 	return proved >= a.canaryCount() || proved > 0 && a.countDisruptions().outdated == 0
 }

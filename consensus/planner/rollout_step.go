@@ -17,14 +17,14 @@ func (p *rolloutPlanner) step(a *appPlan) {
 
 	p.withdrawTrafficFromNextCopies(a)
 	for _, turn := range []changePriority{priorityBroken, priorityUnready, priorityReady} {
-		for _, c := range a.sortSelectedLast(a.copiesInUpdateOrder()) {
+		for _, c := range a.sortPrimariesLast(a.copiesInUpdateOrder()) {
 			if c.changePriority() == turn && c.canChange() && !c.isStoppedByUser() {
 				p.changeCopy(a, c, &t)
 			}
 		}
 	}
 
-	// Copies that a user has stopped follow once the version is proved.
+	// Copies that a user has stopped are updated last, once all others are healthy at the new version.
 	if t.exposed == 0 && t.unhealthy == 0 && t.outdated == 0 {
 		for _, c := range a.copies {
 			if !c.isStoppedByUser() || !c.canChange() || p.draft.isFull() {
@@ -44,7 +44,7 @@ func (p *rolloutPlanner) step(a *appPlan) {
 type changePriority int
 
 const (
-	priorityBroken  changePriority = iota // not ready, at a version that is neither current nor stable; other copies may need it
+	priorityBroken  changePriority = iota // not ready, at neither the current nor the stable version; others may depend on it
 	priorityUnready                       // not ready
 	priorityReady
 )
@@ -82,17 +82,18 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 	}
 
 	if why := p.view.minReadyRefusal(c); why != "" {
-		if !slices.ContainsFunc(a.copies, (*copyPlan).isDownForStartOrMove) { // otherwise the wait is just the normal pace of the update
+		if !slices.ContainsFunc(a.copies, (*copyPlan).isDownForStartOrMove) { // waiting for a copy that is starting or moving is normal, and is not reported
 			p.draft.recordMinReadyWait(c, "waits to be changed", why)
 			p.draft.out.updateWaits = append(p.draft.out.updateWaits, c.Key())
 		}
 		return
 	}
-	if c.waitsForLowerRoleCopies((*copyPlan).isOutdated) {
+	if c.mustWaitForSecondaries((*copyPlan).isOutdated) {
 		return
 	}
 
-	// No budget blocks a return to the stable version: the copies that use up the budget may depend on this one.
+	// A broken copy may return to the stable version even if the disruption budget is spent, because the unhealthy copies
+	// that use up the budget may depend on it.
 	repairs := c.changePriority() == priorityBroken && a.Version == a.Stable
 	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.exposed >= a.maxCopiesOnUnprovedVersion()) || p.draft.isFull() || c.ready && !a.mayStopReadyCopy(t) {
 		return
@@ -106,8 +107,8 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 	} else if p.surge.switchToInPlace(a, c.host) {
 		return
 	} else if a.Spec.PerHost || !p.moves.stopForMove(a, c, cannotTakeVersionReason(a, c), a.Version) {
-		n := a.needFor(c.Key(), a.Version, c.Ports)
-		p.draft.recordNoCapacity(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+currentHostRefusal(a, c, n)+"; no other host will do: "+p.scheduler.refusalExcept(n, c.host))
+		n := a.placementNeedFor(c.Key(), a.Version, c.Ports)
+		p.draft.recordNoCapacity(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+currentHostRefusal(a, c, n)+"; no other host will do: "+p.scheduler.whyOtherHostsRefuse(n, c.host))
 		return
 	} else {
 		t.leaving++

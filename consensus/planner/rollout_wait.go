@@ -16,7 +16,7 @@ const neverFitsTimeout = 10 * time.Second
 // removed copies have stopped, because they occupy their resources for up to stop.grace.
 func (p *rolloutPlanner) awaitCapacity(a *appPlan) {
 	isForApp := func(r topology.SetRollout) bool { return r.App == a.Spec.Name }
-	if !a.trialActive() || slices.ContainsFunc(p.draft.rollouts, isForApp) {
+	if !a.isTestingNewVersion() || slices.ContainsFunc(p.draft.rollouts, isForApp) {
 		return
 	}
 
@@ -51,13 +51,13 @@ func (v *meshView) neverFits(n *placementNeed) bool {
 		}
 	}
 	return !slices.ContainsFunc(v.hosts, func(h *hostPlan) bool {
-		return h.obs.Alive && (!h.reporting || h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && v.couldHold(h, n))
+		return h.obs.Alive && (!h.reporting || h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && v.couldEverFitOn(h, n))
 	})
 }
 
-// couldHold reports whether a host is large enough for a copy, and none of the copy's static
+// couldEverFitOn reports whether a host is large enough for a copy, and none of the copy's static
 // ports is permanently taken there.
-func (v *meshView) couldHold(h *hostPlan, n *placementNeed) bool {
+func (v *meshView) couldEverFitOn(h *hostPlan, n *placementNeed) bool {
 	res := n.spec.Resources
 	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
 		return false

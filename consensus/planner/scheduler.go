@@ -9,9 +9,9 @@ import (
 
 // score orders the hosts that could have a copy; the lower the better.
 type score struct {
-	quorumRisk          int     // 1 if the host would have more copies than the app's quorum can lose
+	quorumRisk          int     // 1 if, with this copy, the loss of the host would break the app's quorum
 	leaseExpired        int     // 1 if this host let the copy's lease expire
-	spread              int     // copies of the app under the same value of its spread label
+	spread              int     // the app's copies on all hosts with this host's value of the place.spread label
 	emptyMounts         int     // mounted directories that have no files on this host
 	copiesHere          float64 // copies of the app on this host; a preferred host counts as having one fewer
 	newHere             int     // 0 if the copy ran here before and its files are present
@@ -75,11 +75,11 @@ func (a *appPlan) localScore(n *placementNeed, h *hostPlan) score {
 		load:       h.load(), name: h.Name, newHere: 1, quorumRisk: countIf(a.risksQuorumOn(n.key.N, h)),
 	}
 	switch {
-	case n.group.isPinned(), n.home != nil: // there is no choice
+	case n.group.isPinned(), n.home != nil: // the copy is bound to one host, so preferences do not matter
 	case n.group != nil:
 		g := n.group.score(h)
 		s.emptyMounts, s.copiesHere, s.separatedNeighbours = g.emptyMounts, g.copiesHere, g.separatedNeighbours
-	case a.hasPeers: // for an app with peers, spreading outranks the other preferences
+	case a.hasPeers: // spreading matters most for peers, so empty mounts go into a lower-ranked field
 		s.separatedNeighbours = a.countEmptyMounts(h)
 	default:
 		s.emptyMounts, s.separatedNeighbours = a.countEmptyMounts(h), a.countProjectAppsElsewhere(h)
@@ -93,7 +93,8 @@ func (a *appPlan) localScore(n *placementNeed, h *hostPlan) score {
 	return s
 }
 
-// copiesInSpreadDomainOf counts the app's copies under a host's value of the spread label; 0 without one.
+// copiesInSpreadDomainOf counts the app's copies on all hosts that have the same value of the place.spread label as h, such
+// as the same zone. It returns 0 if place.spread is unset.
 func (a *appPlan) copiesInSpreadDomainOf(h *hostPlan) int {
 	if a.Spec.Place.Spread == "" {
 		return 0
@@ -160,7 +161,7 @@ func (h *hostPlan) assignPorts(n *placementNeed) (map[string]int, bool) {
 			continue
 		}
 		if static < 1 || static > 65535 || containsPort(ports, static) {
-			return nil, false // Apply would refuse it
+			return nil, false // topology.Apply would reject an invalid or duplicate port
 		}
 		ports[name] = static
 	}

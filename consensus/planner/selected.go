@@ -31,17 +31,18 @@ func (a *appPlan) selectedCopies(port string) []*copyPlan {
 	return slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return !c.ready || !slices.Contains(c.obs.Selected.Ports(), port) })
 }
 
-// sortSelectedLast sorts copies by rising roleRank, so that a primary comes last.
-func (a *appPlan) sortSelectedLast(copies []*copyPlan) []*copyPlan {
+// sortPrimariesLast sorts copies by rising roleRank, so that a primary comes last.
+func (a *appPlan) sortPrimariesLast(copies []*copyPlan) []*copyPlan {
 	if !a.hasSelectedCopy {
 		return copies
 	}
 	return slices.SortedStableFunc(slices.Values(copies), func(x, y *copyPlan) int { return cmp.Compare(x.roleRank, y.roleRank) })
 }
 
-// waitsForLowerRoleCopies reports whether a selected copy, such as a primary, must wait for a copy of lower rank that
-// is also due or not healthy yet. The role then passes only once, to a copy that stays. due may be nil.
-func (c *copyPlan) waitsForLowerRoleCopies(due func(*copyPlan) bool) bool {
+// mustWaitForSecondaries reports whether a copy with a role, such as a primary, must wait before it is stopped. It waits
+// while a lower-ranked copy is not healthy yet, or is itself due to be stopped. The role then fails over only once, to a
+// copy that keeps running. The predicate due may be nil.
+func (c *copyPlan) mustWaitForSecondaries(due func(*copyPlan) bool) bool {
 	return c.roleRank > 0 && slices.ContainsFunc(c.app.copies, func(x *copyPlan) bool {
 		return x.roleRank < c.roleRank && !x.isIgnoredByBudget() && !x.isFailing() && (!x.healthy || due != nil && due(x))
 	})
@@ -52,7 +53,7 @@ func (c *copyPlan) waitsForLowerRoleCopies(due func(*copyPlan) bool) bool {
 func (v *meshView) maintenanceOrder(step topology.MaintenanceStep, hosts []string) []string {
 	roles := map[string]int{}
 	for _, a := range v.apps {
-		if order := a.sortSelectedLast(a.copies); a.hasSelectedCopy && step == topology.StepReboot {
+		if order := a.sortPrimariesLast(a.copies); a.hasSelectedCopy && step == topology.StepReboot {
 			for _, c := range order {
 				roles[c.Host] += countIf(c.roleRank == order[len(order)-1].roleRank)
 			}
@@ -61,8 +62,8 @@ func (v *meshView) maintenanceOrder(step topology.MaintenanceStep, hosts []strin
 	return MaintenanceSequence(slices.SortedStableFunc(slices.Values(hosts), func(x, y string) int { return roles[x] - roles[y] }), v.obs.Leader)
 }
 
-// selectedPorts returns ports of the given apps, as APP.PORT: those with a selected copy if hasSelectedCopy is true, and
-// otherwise those without one.
+// selectedPorts lists, as APP.PORT, the ports of the given apps whose serving copy is selected by a check, as for a database
+// primary. hasSelectedCopy chooses between the ports that have such a copy now and those that have none.
 func (v *meshView) selectedPorts(apps map[string]int, hasSelectedCopy bool) (ports []string) {
 	for _, a := range v.apps {
 		for _, port := range a.Spec.SelectedPorts() {

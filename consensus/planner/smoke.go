@@ -30,7 +30,7 @@ func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 		return
 	}
 
-	// No usable copy has been asked yet, so a healthy one is picked.
+	// No usable copy is running the smoke checks, so pick a healthy one.
 	i := slices.IndexFunc(set, func(c *copyPlan) bool { return c.healthy && !c.done && c.Version == a.Version })
 	if i < 0 {
 		if (len(set) > 0 || a.want == 0) && !slices.ContainsFunc(set, func(c *copyPlan) bool { return !c.isStoppedByUser() && !c.done }) {

@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// stageReportWait is how long the choice of the first host waits for all hosts to report
-	// on the reflex.
+	// stageReportWait is how long the planner waits for all hosts to report on a new reflex rule, before it picks the first
+	// host to try the rule.
 	stageReportWait = 5 * time.Second
 	// failureAttributionWindow is how long after a staged reflex's action a failure of the host is attributed to that reflex. It
 	// covers gossip's detection time with a margin.
 	failureAttributionWindow = time.Minute
-	// stageDivisor sets the size of the second stage without zones: one host in this many.
+	// stageDivisor sizes the second stage of a reflex's rollout if zones cannot be used: the stage covers 1/stageDivisor of
+	// the hosts.
 	stageDivisor = 10
 	// labelZone is the host label whose value selects the hosts of the second stage.
 	labelZone = "zone"
@@ -93,7 +94,8 @@ func (p *reflexStagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, 
 	return &topology.SetStage{Reach: topology.ReachDone}, ""
 }
 
-// isFrozen reports whether a freeze blocks the reflex. A stage without failures would then prove nothing.
+// isFrozen reports whether a freeze keeps the reflex from acting. Its rollout must then wait, because a stage without
+// failures would prove nothing.
 func (p *reflexStagePlanner) isFrozen(st *topology.Stage) bool {
 	app, _, belongsToApp := strings.Cut(st.Rule, "/")
 	return p.view.obs.Freeze.All || belongsToApp && p.view.obs.Freeze.Covers(app)
@@ -126,8 +128,8 @@ func (p *reflexStagePlanner) revertReason(st *topology.Stage) string {
 	return ""
 }
 
-// firstStage chooses the first host to get a staged reflex. It prefers a host that has a target of the reflex, is not
-// draining and does not lead.
+// firstStage chooses the first host to try a new reflex rule. It prefers a host that has something the rule applies to, is
+// not draining and is not the leader.
 func (p *reflexStagePlanner) firstStage(st *topology.Stage) (*topology.SetStage, string) {
 	list := p.candidates(st)
 	if len(list) == 0 {
@@ -150,19 +152,12 @@ func (p *reflexStagePlanner) candidates(st *topology.Stage) (list []*hostPlan) {
 	}
 	slices.SortStableFunc(list, func(a, b *hostPlan) int {
 		return cmp.Or(
-			cmp.Compare(btoi(!a.hasReflexTarget(st)), btoi(!b.hasReflexTarget(st))),
-			cmp.Compare(btoi(a.Drain != topology.DrainNone), btoi(b.Drain != topology.DrainNone)),
-			cmp.Compare(btoi(a.Name == p.view.obs.Leader), btoi(b.Name == p.view.obs.Leader)),
+			cmp.Compare(countIf(!a.hasReflexTarget(st)), countIf(!b.hasReflexTarget(st))),
+			cmp.Compare(countIf(a.Drain != topology.DrainNone), countIf(b.Drain != topology.DrainNone)),
+			cmp.Compare(countIf(a.Name == p.view.obs.Leader), countIf(b.Name == p.view.obs.Leader)),
 		)
 	})
 	return list
-}
-
-func btoi(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 // stagedReflexReport returns the host's report on a staged reflex, if there is one.
@@ -174,14 +169,14 @@ func (h *hostPlan) stagedReflexReport(st *topology.Stage) (topology.StageObs, bo
 	return h.obs.Stages[i], true
 }
 
-// hasReflexTarget reports whether the host has reported a target of a staged reflex.
+// hasReflexTarget reports whether the host has reported something that a staged reflex applies to, such as a copy or a disk.
 func (h *hostPlan) hasReflexTarget(st *topology.Stage) bool {
 	o, _ := h.stagedReflexReport(st)
 	return o.Has
 }
 
-// stageWithoutLostHosts restarts a reflex's stage without its lost or removed hosts, which say nothing about the
-// reflex. It returns nil if there are none.
+// stageWithoutLostHosts returns the command that restarts the current stage of a reflex's rollout without its lost or
+// removed hosts, which cannot test the reflex. It returns nil if no host is missing.
 func (p *reflexStagePlanner) stageWithoutLostHosts(st *topology.Stage) *topology.SetStage {
 	left := slices.DeleteFunc(slices.Clone(st.Hosts), func(host string) bool {
 		h, ok := p.view.byName[host]

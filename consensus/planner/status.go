@@ -21,7 +21,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		reasons[u.Copy.App] = append(reasons[u.Copy.App], u)
 	}
 
-	// The decision has changed its view, so the statuses are built from a new one.
+	// Deciding has modified the planner's view of the mesh, so build the statuses from a fresh view.
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newFailureGate(view)}
 	sb := statusBuilder{view, sc}
@@ -51,8 +51,8 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		sb.addDataStatus(a, st)
 		a.addMigrationHint(st)
 		decided.view.apps[i].addMinReadyToStatus(st)
-		view.addAppsAheadToStatus(a, st)
-		st.OneHost, st.Group = view.crowdedHost(a), groups[s.Group(st.App)]
+		view.listAppsNotRolledBack(a, st)
+		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.Group(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
 		st.Needs, st.Routes = slices.Clone(a.Spec.After), topology.RouteStatuses(s, a.Spec)
 		for _, ref := range a.Spec.References() {
@@ -100,7 +100,7 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 
 	var stranded []topology.CopyKey
 	if a.Spec.PerHost {
-		stranded = sb.view.strandedCopies(a)
+		stranded = sb.view.copiesWithDataOnRemovedHost(a)
 	}
 	for _, key := range unplacedKeys(a, reasons) {
 		if a.Spec.PerHost {
@@ -115,14 +115,14 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 		}
 		if cs.NoPlace != "" {
 			cs.HadPlace = a.Placed >= a.want && !a.Spec.PerHost
-			cs.WaitsFor = sb.scheduler.suitableUnavailableHost(a.needFor(key, a.provedVersion(), nil))
+			cs.WaitsFor = sb.scheduler.suitableUnavailableHost(a.placementNeedFor(key, a.provedVersion(), nil))
 		}
 		a.addLeaseToStatus(&cs)
 		st.Copies = append(st.Copies, cs)
 	}
 
 	slices.SortStableFunc(st.Copies, func(x, y topology.CopyStatus) int {
-		return cmp.Or(cmp.Compare(len(x.ID), len(y.ID)), cmp.Compare(x.ID, y.ID)) // by number
+		return cmp.Or(cmp.Compare(len(x.ID), len(y.ID)), cmp.Compare(x.ID, y.ID)) // comparing lengths first sorts the ids by copy number
 	})
 	st.State, st.Why = appState(a, st)
 	a.markFrozen(&st)
@@ -179,11 +179,11 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	if c.reported {
 		o := c.obs
 		cs.State, cs.Restarts, cs.Since, cs.Crashes = o.State, o.Restarts, o.Since, o.Crashes
-		if c.host.obs.Reports() { // the process of an old report may have ended
+		if c.host.obs.Reports() { // show no pid from a stale report, because that process may have ended
 			cs.Pid = o.Pid
 		}
 		cs.OutOfMemory, cs.MemoryLimit = o.OutOfMemory, o.MemoryLimit
-		cs.SlowStart = c.startsSlowly()
+		cs.SlowStart = c.isOverdueButMayBeMigrating()
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
@@ -191,8 +191,8 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
 		}
-		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.GivenUp() || a.giveUpReason(c) != "") {
-			cs.Why = o.Why + "; " + why // the cause comes before the refused move
+		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.GivenUp() || a.failingCopyMoveReason(c) != "") {
+			cs.Why = o.Why + "; " + why // show why the copy fails first, and then why it cannot move
 		}
 	}
 

@@ -44,11 +44,11 @@ func (p *surgePlanner) cannotStay(a *appPlan, c *copyPlan) bool {
 			p.draft.wakeAfter(a.grace - c.host.obs.ReportAge)
 			return false
 		}
-		if !a.replacesLost && !a.isChanging() { // else the rollout would wait for the host
+		if !a.replacesLost && !a.isChanging() { // disconnect = keep does not apply in a rollout, which would stall on the lost host
 			return false
 		}
 		if p.gate.blocksMoves() {
-			p.draft.withholdByGate(c.host, c)
+			p.draft.recordBlockedByFailureGate(c.host, c)
 			return false
 		}
 		return true
@@ -65,12 +65,12 @@ func isSurgeObsolete(a *appPlan, c *copyPlan) bool {
 	case !a.isChanging():
 		return true
 	case a.BlueGreen() && (!a.OnTrial() || old || c.isOutdated()):
-		return true // the old set, or a set for an outdated version
+		return true // the copy is of the replaced (blue) set, or of a green set that is now outdated
 	case a.BlueGreen():
 		return len(a.surge) > a.greenSetSize() || a.Spec.PerHost && !a.needsGreenCopyOn(c.host) || c.hasPortConflict()
 	case c.isStoppedByUser() || a.Spec.PerHost || !a.Surges():
 		return true
-	case a.Stable == a.Version && old: // in a rollback, the surge copy serves until the regular copies do
+	case a.Stable == a.Version && old: // in a rollback, a ready surge copy keeps serving until the regular copies are back
 		return c.host.reporting && !c.ready
 	case old, a.Rollout.InPlace, c.isOutdated(), c.hasPortConflict(), len(a.surge) > a.SurgeLimit(a.want):
 		return c.host.reporting && !isSurgeNeeded(a, c)
@@ -107,19 +107,19 @@ func (c *copyPlan) hasPortConflict() bool {
 // grow begins the surge copies that the rollout calls for.
 func (p *surgePlanner) grow(a *appPlan) {
 	switch {
-	case !a.trialActive() || a.Stopped || a.awaitedJob != nil:
+	case !a.isTestingNewVersion() || a.Stopped || a.awaitedJob != nil:
 	case a.inBlueGreenTrial() && a.Spec.PerHost:
-		p.growPerHost(a)
+		p.addPerHostGreenCopies(a)
 	case a.inBlueGreenTrial():
 		p.growTo(a, a.greenSetSize(), true)
 	case !a.Spec.PerHost && a.Surges() && !a.Rollout.InPlace:
-		p.growTo(a, a.surgeSlots(), false)
+		p.growTo(a, a.wantedSurgeCopies(), false)
 	}
 }
 
-// surgeSlots returns the number of surge copies for a rolling update: the canaries first, then
-// up to parallel while ready copies remain to be changed.
-func (a *appPlan) surgeSlots() int {
+// wantedSurgeCopies returns how many surge copies a rolling update should have. In the canary phase, that is the number of canaries
+// that are not regular copies. Afterwards it is the number of ready copies left to update, up to update.parallel.
+func (a *appPlan) wantedSurgeCopies() int {
 	// A surge copy of a program that exits would do its work twice, and has no requests to take over.
 	if a.Spec.Restart.On != "" && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done }) {
 		return 0
@@ -144,8 +144,8 @@ func (a *appPlan) surgeSlots() int {
 	return min(a.parallel, ready)
 }
 
-// growTo adds surge copies until their number reaches limit, within the maximum of copies that may run an unproved version.
-// If required is set, that maximum does not apply and a lack of capacity is reported.
+// growTo adds surge copies until there are limit of them. It normally stops early at the maximum of copies that may run an
+// unproved version. If required is true, as in a blue-green update, it ignores that maximum and reports a lack of capacity.
 func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
 	for len(a.surge) < limit && !p.draft.isFull() {
 		if !required && a.countDisruptions().exposed >= a.maxCopiesOnUnprovedVersion() {
@@ -157,11 +157,11 @@ func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
 			a.noSurgeCapacity = true
 			return
 		}
-		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 		h := p.scheduler.choose(need)
 		if h == nil {
 			a.noSurgeCapacity = true
-			if required && limit-len(a.surge) > a.countCopiesWithNoHost() { // otherwise the second set is already as large as the first
+			if required && limit-len(a.surge) > a.countCopiesWithNoHost() { // the green set may lack as many copies as the blue set has without a host
 				p.draft.recordNoCapacity(a, need, "the second set waits for it; "+p.scheduler.refusal(need))
 			}
 			return
@@ -176,19 +176,19 @@ func (p *surgePlanner) add(a *appPlan, n *placementNeed, h *hostPlan) {
 	p.draft.add(a, next)
 }
 
-// freeNumber returns an unused number without an orphan: the lowest for a second set,
-// otherwise one above the regular copies.
+// freeNumber returns a number for a new surge copy that is unused, even by a leftover process (an orphan). A blue-green
+// update takes the lowest one, and a rolling update takes one above those of the regular copies.
 func (p *surgePlanner) freeNumber(a *appPlan) (int, bool) {
 	n := 0
 	if k := len(a.copies); k > 0 && !a.BlueGreen() {
 		n = a.copies[k-1].N + 1
 	}
 	if !a.BlueGreen() {
-		n = max(n, a.want, countIf(a.KeepsData())) // copy 0 has the shared files
+		n = max(n, a.want, countIf(a.KeepsData())) // an app with data reserves number 0 for the copy that owns the shared volumes
 	}
 	for ; n < intent.MaxCopies; n++ {
 		_, stopped := slices.BinarySearch(a.StoppedCopies, n)
-		if !stopped && !a.hasCopyNumber(n) && !a.hasHome(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if !stopped && !a.hasCopyNumber(n) && !a.hasDataForCopy(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
 			return n, true
 		}
 	}
@@ -209,14 +209,14 @@ func (a *appPlan) greenSetSize() int {
 	return n
 }
 
-// needsGreenCopyOn reports whether a host should have a copy of a per-host app's second (blue-green) set: it has a copy
-// of the first set, and is not draining.
+// needsGreenCopyOn reports whether a host needs a new (green) copy in the blue-green update of a per-host app. It does if it
+// has an old copy and is not draining.
 func (a *appPlan) needsGreenCopyOn(h *hostPlan) bool {
 	return h.Drain == topology.DrainNone && slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.host == h })
 }
 
-// growPerHost begins a per-host app's second set.
-func (p *surgePlanner) growPerHost(a *appPlan) {
+// addPerHostGreenCopies adds the new (green) copies for the blue-green update of a per-host app, one on each host.
+func (p *surgePlanner) addPerHostGreenCopies(a *appPlan) {
 	has := map[*hostPlan]bool{}
 	for _, c := range a.surge {
 		has[c.host] = true
@@ -229,7 +229,7 @@ func (p *surgePlanner) growPerHost(a *appPlan) {
 		if !ok || p.draft.isFull() {
 			return
 		}
-		need := a.needFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 		if why := h.refusal(need); why != "" {
 			p.draft.recordNoCapacity(a, need, "the second set waits for it; on "+h.Name+": "+why)
 			continue

@@ -13,8 +13,8 @@ import (
 
 // Thresholds for decisions. The caller measures the times, and passes them in Observations.
 const (
-	lateReportAge = 3500 * time.Millisecond // a host with a report this old may be about to miss its reports
-	gateOpenDelay = 2 * time.Minute         // a shut failure gate opens after the mesh has been calm for this long
+	lateReportAge = 3500 * time.Millisecond // age from which a host's last report counts as late, though not yet as missed
+	gateOpenDelay = 2 * time.Minute         // how long few enough hosts must be unhealthy before a shut failure gate reopens
 	maxOps        = 500                     // the most placements that one decision changes
 )
 
@@ -23,13 +23,13 @@ const (
 type meshView struct {
 	state       *topology.State
 	obs         topology.Observations
-	hosts       []*hostPlan // the roster, sorted by name
+	hosts       []*hostPlan // all hosts of the mesh, up or down, sorted by name
 	byName      map[string]*hostPlan
 	apps        []*appPlan                       // sorted by name
 	orphans     map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
 	groups      []*groupPlan                     // sorted by the name of their first member
 	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
-	goneOrphans []topology.Orphan                // orphans that their hosts have reported gone
+	goneOrphans []topology.Orphan                // removed copies whose processes have exited, according to their hosts
 
 	hasCordons bool // some host is cordoned, and the mesh acts on cordons
 }
@@ -43,9 +43,9 @@ type hostPlan struct {
 	upToDate         bool                                  // the host's last report is based on its current assignments
 	cordon           topology.Cordon                       // empty if the host is in service, or the mesh ignores cordons
 	copies           int                                   // the number of copies placed here
-	orphans          int                                   // orphans that may still run here
-	reservingOrphans map[topology.CopyKey]*topology.Orphan // orphans that still reserve ports or memory
-	orphanMemory     int64                                 // bytes that orphans reserve
+	orphans          int                                   // number of removed copies whose processes may still run on this host
+	reservingOrphans map[topology.CopyKey]*topology.Orphan // removed copies that may still run here, and so still reserve ports or memory
+	orphanMemory     int64                                 // memory in bytes reserved for removed copies that may still run here
 	starting         int                                   // copies that are starting
 	movableCopies    int                                   // copies that can move: all but per-host copies
 	copiesByApp      map[string]int
@@ -54,13 +54,13 @@ type hostPlan struct {
 	ports            map[int]topology.CopyKey
 	published        map[int]bool // ports that apps publish on every host; all hosts share the map
 
-	addresses int // the number of addresses leased to the host; counted only if some address is wanted
+	addresses int // floating addresses leased to the host; counted only if some host wants one
 
 	drainsForReboot   bool          // the host counts as draining only because it is about to reboot
 	stoppingForReboot bool          // the host's copies are being stopped for a reboot
-	maintenanceGrace  time.Duration // during a maintenance, the host is not lost before this much silence
+	maintenanceGrace  time.Duration // how long the host may be silent in a reboot or upgrade before it counts as lost
 
-	addressMissed, linkMissed bool // another host cannot reach this one at its address, or over the tunnel
+	addressMissed, linkMissed bool // some host cannot reach this one directly (address) or through the tunnel (link)
 }
 
 // appPlan is an app with its copies.
@@ -68,9 +68,9 @@ type appPlan struct {
 	*topology.AppEntry
 	copies             []*copyPlan // regular copies, by number
 	surge              []*copyPlan // surge copies other than replacements, by number
-	replacements       []*copyPlan // by number
+	replacements       []*copyPlan // surge copies that will take over from moving copies, sorted by number
 	halted             bool        // no copy is changed: the rollout is held, or has just failed
-	frozen             bool        // no automatic change begins
+	frozen             bool        // an operator's freeze covers the app, so no automatic change begins
 	capacityWaitReason string      // why the rollout waits for capacity
 	neverFits          bool        // no host will ever have the capacity that the rollout waits for
 	supportsMigration  bool        // all hosts support topology.Assignment.MayMigrate
@@ -78,30 +78,30 @@ type appPlan struct {
 	want               int         // the desired number of copies, without surge copies
 	minReady           int         // update.min_ready; 0 if the app's count is 0
 	hasPeers           bool        // the app has peers, so its copies are numbered 0 to want-1
-	hasSelectedCopy    bool        // a check selects one of the app's copies
+	hasSelectedCopy    bool        // a check selects one of the app's copies for a role, such as primary
 
-	traffic *trialTraffic // nil: max_error_rate does not apply now
+	traffic *newVersionTraffic // request and error counts of the new version; nil if max_error_rate does not apply
 
-	awaitedJob         *appPlan // the job that must succeed, or the app that must get a certificate, before any copy gets the version
+	awaitedJob         *appPlan // the job, or app without its certificate, that the new version waits for; may be nil
 	missingCertificate string   // the DNS name whose certificate the version lacks
-	afterListChecked   bool     // findAwaitedJob has seen the app
+	afterListChecked   bool     // findAwaitedJob has already checked this app's dependencies
 
 	unplaceable    int               // copies without a placement that no host takes; see markCopiesWithNoHost
-	unplaceableWhy string            // the reason for unplaceable
+	unplaceableWhy string            // why no host takes the copies counted in unplaceable
 	noHostReasons  map[string]string // by version: why no other host takes a copy from a lost host
-	lostOnTrial    []string          // missing hosts whose copies had the version on trial and had not proved it
+	lostOnTrial    []string          // hosts that became unavailable before their copies had proved the new version
 
 	parallel int
 	// update.healthy_for and update.deadline
 	healthyFor, deadline time.Duration
 	grace                time.Duration  // how long a host must be dead and silent before its copies are replaced
 	replacesLost         bool           // whether copies of lost hosts are replaced
-	spreadCache          map[string]int // cached result of spread
-	fits                 []*hostFit     // cached results of fit, by hostPlan.labelSet
+	spreadCache          map[string]int // cached result of copiesBySpreadDomain
+	fits                 []*hostFit     // cached results of the placement expressions, indexed by hostPlan.labelSet
 	lease                lease          // set only for a singleton
-	unnamedHostFit       *hostFit       // the fit of a host that place.host leaves out; nil if the app names no host
-	workerFit            *hostFit       // the fit of a worker; nil if workers are judged like any host
-	avoidState
+	unnamedHostFit       *hostFit       // the refusal for any host not named in place.host; nil if the app names no host
+	workerFit            *hostFit       // the refusal for all workers; nil if the app may run on workers
+	antiAffinityState
 
 	group         *groupPlan // nil if the app is in no group
 	ownsNamespace bool       // another app runs in this app's network namespace
@@ -109,7 +109,7 @@ type appPlan struct {
 	neighbours []*appPlan // services of the same Compose project with data; see findProjectNeighbours
 	dataTarget *hostPlan  // the host to which the app's data is about to move
 
-	memberTargets map[int]*hostPlan // see findMemberTargets
+	memberTargets map[int]*hostPlan // destination hosts of data transfers, by copy number; nil if the app has no quorum
 }
 
 // optInRule names the rule that keeps an app off workers, in words that follow "refused by".
@@ -117,12 +117,12 @@ const optInRule = "workers=opt-in (the app lacks place.workers = true)"
 
 // hostFit is the result of an app's placement expressions for a host's labels.
 type hostFit struct {
-	refused string // the first requirement that does not hold
+	refused string // the first placement requirement that the host fails; empty if it meets all
 	prefer  float64
 }
 
-// fit evaluates the app's expressions for a host. It caches the result per set of labels,
-// because evaluation dominates the cost in a large mesh.
+// fit evaluates the app's placement requirements and preferences for a host. It caches the result per set of labels, because
+// evaluation dominates the cost in a large mesh.
 func (a *appPlan) fit(h *hostPlan) *hostFit {
 	if a.unnamedHostFit != nil && !slices.Contains(a.Spec.Place.NamedHosts(), h.Name) {
 		return a.unnamedHostFit
@@ -173,10 +173,10 @@ type copyPlan struct {
 	stayReason    string // why the copy cannot leave its draining host
 
 	yieldsTo           *appPlan // the app for which the copy must leave its host (place.avoid)
-	returnsAfterReboot bool     // the copy's Goal is a host that has rebooted
+	returnsAfterReboot bool     // the copy is to move back to a host that has rebooted, named in Goal
 
-	roleRank      int    // see rankRoles; 0 if no check selects the copy
-	stopPermitted bool   // a reflex has a permit to stop the copy
+	roleRank      int    // importance of the copy's role, such as primary; 0 if it has none; see rankRoles
+	stopPermitted bool   // the leader has allowed a reflex rule to stop the copy
 	minReadyWait  string // why update.min_ready keeps the copy running
 }
 
@@ -187,7 +187,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	for e, index := range s.EachHost() {
 		o := obs.Hosts[e.Name]
 		if len(o.Boot) > topology.MaxID {
-			o.Boot = "" // Apply would reject a grant, and the whole Place with it
+			o.Boot = "" // a lease grant with so long a boot id would get the whole Place command rejected
 		}
 		h := &hostPlan{
 			Host: *e, obs: o, reporting: o.Alive && o.Reports(),
@@ -207,7 +207,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 		v.findAwaitedJob(a)
 	}
 
-	v.findRivals()
+	v.linkAntiAffinityApps()
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
 	v.applyMaintenance()
@@ -227,7 +227,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		supportsMigration: v.state.Level() >= topology.LineageLevel,
 	}
 
-	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.trialTrafficOf(a)
+	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.newVersionTrafficOf(a)
 	a.hasPeers = e.Spec.Kind() == intent.KindReplicated && e.Spec.HasPeers()
 	if a.want > 0 || e.Spec.PerHost {
 		a.minReady = e.Spec.Update.MinReady
@@ -251,7 +251,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 	for placement := range v.state.EachPlacementOf(e.Spec.Name) {
 		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host], stopPermitted: v.obs.Taken[placement.Key()]}
 		if goal := v.byName[c.Goal]; goal == nil || goal.Drain != topology.DrainNone {
-			c.Goal = "" // nothing can go there
+			c.Goal = "" // ignore a requested destination that was removed or is being drained
 		}
 		if c.runEnded = a.Spent(c.Placement); !c.runEnded {
 			c.host.reserve(a, c.Placement)
@@ -265,7 +265,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 	}
 
 	a.rankRoles()
-	a.memberTargets = v.findMemberTargets(a)
+	a.memberTargets = v.quorumMemberDestinations(a)
 	return a
 }
 
@@ -345,7 +345,8 @@ func durationOr(d, otherwise time.Duration) time.Duration {
 	return otherwise
 }
 
-// countOrphans counts an app's orphans on hosts that report to the leader and are able to stop them.
+// countOrphans counts an app's removed copies that may still run. It counts only those on hosts that report to the leader
+// and are able to stop them.
 func (v *meshView) countOrphans(a *appPlan) (n int) {
 	for key, hosts := range v.orphans { // order does not matter
 		if key.App != a.Spec.Name {
@@ -360,7 +361,7 @@ func (v *meshView) countOrphans(a *appPlan) (n int) {
 	return n
 }
 
-// hasOrphanElsewhere reports whether a copy has an orphan on a host other than h.
+// hasOrphanElsewhere reports whether an earlier process of a copy may still run on a host other than h.
 func (v *meshView) hasOrphanElsewhere(key topology.CopyKey, h *hostPlan) bool {
 	return slices.ContainsFunc(v.orphans[key], func(s *hostPlan) bool { return s != h })
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// PartedVolumes returns the non-empty volumes whose files the apps would no longer see if in were applied. It omits a
-// volume that only gets another path, because the declaration names that path.
+// PartedVolumes returns the non-empty volumes whose files the apps would no longer see after the given declarations are
+// applied. It omits a volume that only moves to another path, because the declaration asks for that explicitly.
 func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.PartedVolume) {
 	for _, next := range in.Apps {
 		a, _ := s.App(next.Name)
@@ -20,22 +20,22 @@ func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.Parted
 	return slices.DeleteFunc(list, func(p topology.PartedVolume) bool { return p.MovedTo != "" })
 }
 
-// PartedBy returns the non-empty volumes whose files would no longer appear at their paths if an app had the spec
+// PartedBy returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec,
 // next.
 func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 	dirs := next.VolumeDirs()
 	_, hasFirst := a.Home(0)
-	for _, name := range filledVolumes(a) {
+	for _, name := range nonEmptyVolumes(a) {
 		parted := topology.PartedVolume{App: next.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
 		covered := pathsHiddenByNewVolumes(parted, a.Spec, next)
 		switch {
 		case next.Volumes[name].From != "":
 			parted.From, _, _ = next.Volumes[name].Lender(name)
 			parted.Path = next.Volumes[name].Path
-		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && firstLaterCopyWithFiles(a, name) > 0:
-			parted.Copy = topology.CopyKey{App: next.Name, N: firstLaterCopyWithFiles(a, name)}.String()
+		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && firstNonzeroCopyWithFiles(a, name) > 0:
+			parted.Copy = topology.CopyKey{App: next.Name, N: firstNonzeroCopyWithFiles(a, name)}.String()
 			parted.From = topology.CopyKey{App: next.Name}.String()
-		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0): // any volume keeps STATE_DIR
+		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0): // a volume without a path is STATE_DIR, which is kept while the app has any volume
 		case (next.Once || next.Schedule != "") && !a.IsJob() && !hasFirst:
 			parted.Copy = topology.CopyKey{App: next.Name, N: a.Homes[0].N}.String()
 		case len(covered) == 0 && parted.Path != "" && next.Volumes[name].Path != parted.Path:
@@ -49,8 +49,8 @@ func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 	return list
 }
 
-// firstLaterCopyWithFiles returns the first copy after copy 0 that has files in a volume, or 0.
-func firstLaterCopyWithFiles(a topology.App, volume string) int {
+// firstNonzeroCopyWithFiles returns the lowest copy number above 0 that has files in the given volume, or 0 if there is none.
+func firstNonzeroCopyWithFiles(a topology.App, volume string) int {
 	for _, h := range a.Homes {
 		if h.N > 0 && h.Checkpoint.Filled.Has(a.Spec.VolumeDir(volume)) {
 			return h.N
@@ -90,8 +90,8 @@ func filesLeftByRollbackText(a topology.App) string {
 	return topology.Clip("; version " + a.Stable + " does not see the files of a new volume, which stay in " + strings.Join(left, ", "))
 }
 
-// filledVolumes returns the names of the volumes that hold files in any copy.
-func filledVolumes(a topology.App) []string {
+// nonEmptyVolumes returns the names of the volumes that hold files in any copy.
+func nonEmptyVolumes(a topology.App) []string {
 	return slices.DeleteFunc(a.Spec.OwnVolumes(), func(name string) bool {
 		return !slices.ContainsFunc(a.Homes, func(h topology.Home) bool { return h.Checkpoint.Filled.Has(a.Spec.VolumeDir(name)) })
 	})
@@ -102,10 +102,10 @@ func filledVolumes(a topology.App) []string {
 func fileWarnings(s *topology.State, in intent.Intents) (lines []string) {
 	for _, next := range in.Apps {
 		a, exists := s.App(next.Name)
-		if a.Spec.Run.User != next.Run.User && len(filledVolumes(a)) > 0 {
+		if a.Spec.Run.User != next.Run.User && len(nonEmptyVolumes(a)) > 0 {
 			lines = append(lines, fmt.Sprintf("app %s gets another user, who becomes the owner of the former user's files in its volumes", next.Name))
 		}
-		if !exists || next.Run.Image != "" { // an image fills its volumes
+		if !exists || next.Run.Image != "" { // a new volume of an image starts with the image's files, so it hides nothing
 			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(next.Volumes)) {

@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// withdrawTrafficFromNextCopies lists the old copies that the rollout will change within stop.delay, unless a new copy
-// fails. They get no new connections from now on, so that their delay overlaps with the new copy's healthy_for. As many
-// copies keep serving as update.order promises, and at least one of them is healthy.
+// withdrawTrafficFromNextCopies stops new connections to the old copies that the rollout expects to update within
+// stop.delay. Their stop delay then overlaps with the healthy_for wait of the new copies. It leaves as many copies serving
+// as update.order promises, and at least one healthy copy.
 func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
 	delay := a.Spec.StopDelay().Std()
 	if delay == 0 || !a.mayWithdrawTrafficEarly() {
@@ -38,7 +38,7 @@ func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
 	spare := min(healthy+soon-serving, a.parallel-late, healthy-1)
 	for _, c := range a.copies {
 		if spare > 0 && c.ready && c.Version != a.Version && c.canChange() {
-			if spare--; c.servedByOthers() && c.fitsInPlace(a.Version) {
+			if spare--; c.newVersionCanTakeTraffic() && c.fitsInPlace(a.Version) {
 				p.draft.out.Withdrawn = append(p.draft.out.Withdrawn, c.Key())
 			}
 		}
@@ -48,7 +48,7 @@ func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
 // mayWithdrawTrafficEarly reports whether old copies may lose their traffic early. That requires a rolling update whose pace
 // depends only on healthy_for, and which has surge copies or is declared stop-first.
 func (a *appPlan) mayWithdrawTrafficEarly() bool {
-	return a.trialActive() && a.Rollout.Phase == topology.PhaseRolling && a.Rollout.Reason == "" &&
+	return a.isTestingNewVersion() && a.Rollout.Phase == topology.PhaseRolling && a.Rollout.Reason == "" &&
 		(len(a.surge) > 0 || a.stopsFirst()) && !a.Spec.PerHost && a.traffic == nil && a.minReady == 0 && !a.hasSelectedCopy
 }
 
@@ -59,8 +59,9 @@ func (c *copyPlan) becomesHealthyWithin(d time.Duration) bool {
 	return c.countsForMinReady() && c.obs.Restarts == 0 && c.obs.BestReady <= c.obs.ReadyFor && c.obs.ReadyFor+d >= c.app.healthyFor
 }
 
-// servedByOthers reports whether a new copy on any host can take all connections of an old one.
-func (c *copyPlan) servedByOthers() bool {
+// newVersionCanTakeTraffic reports whether copies of the new version, on any host, can take all connections of this copy: the network
+// and the ports are unchanged, and no port is local.
+func (c *copyPlan) newVersionCanTakeTraffic() bool {
 	old, next := c.app.Versions[c.Version], c.app.Spec
 	return old.Run.Network == next.Run.Network &&
 		maps.EqualFunc(old.Ports, next.Ports, func(was, now intent.Port) bool { return was == now && !now.Local })
