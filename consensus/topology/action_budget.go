@@ -27,7 +27,7 @@ type Loan struct {
 	Host   string        `json:"host"`
 	Boot   string        `json:"boot"` // the host's boot id, as a reboot voids the loan; empty if the leader itself acted
 	Tokens int           `json:"tokens"`
-	Time   time.Duration `json:"time"` // see LoanTime
+	Time   time.Duration `json:"time"` // how long the host may spend the tokens; see LoanTime
 	// Used is the number of tokens that have paid for commands.
 	Used int `json:"used,omitempty"`
 	// Settled is the log index at which the host settled the loan or used its last token. From then on, Tokens is the
@@ -77,7 +77,7 @@ func (ledger budgetLedger) withoutLoans(ids []uint64) budgetLedger {
 func (ledger *budgetLedger) settleLoan(c SettleLoan, index uint64) {
 	i := slices.IndexFunc(*ledger, func(l Loan) bool { return l.ID == c.ID && l.Host == c.Host && l.Settled == 0 })
 	if i < 0 {
-		return // settled before, or free again
+		return // the loan is already settled, or its tokens are free again
 	}
 
 	loans := slices.Clone(*ledger)
@@ -111,7 +111,8 @@ func (s *State) GaveUpOn(host string, repaid []uint64) bool {
 	return slices.ContainsFunc(s.loans, func(l Loan) bool { return l.Boot == "" && l.Host == host && !slices.Contains(repaid, l.ID) })
 }
 
-// Free returns the number of budget tokens that a Lend can grant, counting those of the returned loans as free.
+// Free returns the number of budget tokens that a Lend command can grant. The tokens of the loans whose ids are in returned
+// count as free.
 func (s *State) Free(returned []uint64) int {
 	left := s.loans.withoutLoans(returned)
 	return Budget(s.hosts.Len()) - left.tokensInUse()
@@ -121,19 +122,19 @@ func (s *State) Free(returned []uint64) int {
 // tokens. Only actions without a command of their own use NoteAct.
 type NoteAct struct {
 	Host string  `json:"host"`
-	What string  `json:"what"` // "restart of nginx.service"
+	What string  `json:"what"` // description of the action, such as "restart of nginx.service"
 	Loan uint64  `json:"loan"`
 	For  RuleRef `json:"for"`
 }
 
-// actionEditor grants the tokens of the action budget and charges mesh-wide actions to the budget.
-type actionEditor struct {
+// actionBudgetEditor grants the tokens of the action budget and charges mesh-wide actions to the budget.
+type actionBudgetEditor struct {
 	state  *State
 	tx     *txn
-	stages *stageEditor
+	stages *reflexStageEditor
 }
 
-func (ed *actionEditor) grantTokens(c Lend) *Rejected {
+func (ed *actionBudgetEditor) grantBudgetTokens(c Lend) *Rejected {
 	if _, ok := ed.state.hosts.Get([]byte(c.Host)); !ok {
 		return reject(RejectUnknown, "lend to host %q: it is not in the mesh", Clip(c.Host))
 	}
@@ -151,21 +152,22 @@ func (ed *actionEditor) grantTokens(c Lend) *Rejected {
 
 // chargeAction checks that the reflex is in force on the host, and spends one budget token of the host's loan on the
 // action. what names the action in a rejection.
-func (ed *actionEditor) chargeAction(what string, rule RuleRef, host string, loanID uint64) *Rejected {
+func (ed *actionBudgetEditor) chargeAction(what string, rule RuleRef, host string, loanID uint64) *Rejected {
 	if r := ed.stages.recordAction(rule, host); r != nil {
 		return r
 	}
 	return ed.state.loans.spendToken(what, loanID, host, ed.tx.index)
 }
 
-func (ed *actionEditor) noteAction(c NoteAct) *Rejected {
+func (ed *actionBudgetEditor) chargeStagedReflexAction(c NoteAct) *Rejected {
 	return ed.chargeAction(Clip(c.What), c.For, c.Host, c.Loan)
 }
 
-// chargeFailingCopyMove spends one budget token if a Place moves failing copies off a host. It enforces the action budget
-// independently of the planner.
-func (ed *actionEditor) chargeFailingCopyMove(c Place) *Rejected {
-	// Find the one host that loses failing copies and has not been paid for yet.
+// chargeFailingCopyMove spends one budget token if a Place command moves failing copies off a host. It enforces the action
+// budget independently of the planner.
+func (ed *actionBudgetEditor) chargeFailingCopyMove(c Place) *Rejected {
+	// Find the host whose failing copies are moved, unless a budget token was already spent on that host. Only one such host
+	// is allowed.
 	host := ""
 	for _, p := range c.Put {
 		old, ok := ed.state.copies.Get(copyKey(p.Key()))

@@ -8,8 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// MaxAddresses bounds the addresses that are leased at a time, and those that one
-// host may want.
+// MaxAddresses limits how many floating IP addresses are leased at a time, and how many one host may ask for.
 const MaxAddresses = 1000
 
 // A claimed address is a floating IP address, which one host at a time holds by a lease. Lease.App holds the address as

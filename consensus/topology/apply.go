@@ -50,7 +50,7 @@ type Result struct {
 	Revision uint64    // the revision after the command; for a repeated request, after its first application
 	Changed  bool      // whether the revision rose
 	Repeated bool      // the request was already accepted earlier
-	Loan     uint64    // the id of the new loan, if the command is a Lend
+	Loan     uint64    // id of the loan of budget tokens that a Lend command created
 }
 
 // Apply returns the state after a command that was committed at index, and the command's
@@ -145,14 +145,14 @@ type editors struct {
 	services   *serviceEditor
 	network    *networkEditor
 	leases     *leaseEditor
-	homes      *homeEditor
+	homes      *dataLocationEditor
 	jobs       *jobEditor
 	senses     *senseEditor
-	targets    *targetEditor
+	targets    *backupTargetEditor
 	ingress    *ingressEditor
-	stages     *stageEditor
+	stages     *reflexStageEditor
 	reflexes   *reflexEditor
-	actions    *actionEditor
+	actions    *actionBudgetEditor
 	transfers  *transferEditor
 	tokens     *tokenEditor
 	hosts      *hostEditor
@@ -160,7 +160,7 @@ type editors struct {
 	rollouts   *rolloutEditor
 	placements *placementEditor
 	secrets    *secretEditor
-	programs   *programEditor
+	programs   *liveProgramEditor
 	restorer   *restorer
 
 	maintenance *maintenanceEditor
@@ -176,16 +176,16 @@ func newEditors(t *txn) *editors {
 	ed.services = &serviceEditor{t.state, t}
 	ed.network = &networkEditor{t.state, t}
 	ed.leases = &leaseEditor{t.state, t}
-	ed.homes = &homeEditor{t.state, t}
+	ed.homes = &dataLocationEditor{t.state, t}
 	ed.oneOffs = &oneOffEditor{t.state, t, ed.homes}
 	ed.jobs = &jobEditor{t.state, t}
 	ed.senses = &senseEditor{t.state, t}
-	ed.targets = &targetEditor{t.state, t}
+	ed.targets = &backupTargetEditor{t.state, t}
 	ed.certificates = &certificateEditor{t.state, t}
 	ed.ingress = &ingressEditor{t.state, t}
-	ed.stages = &stageEditor{t.state, t}
+	ed.stages = &reflexStageEditor{t.state, t}
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
-	ed.actions = &actionEditor{t.state, t, ed.stages}
+	ed.actions = &actionBudgetEditor{t.state, t, ed.stages}
 	ed.transfers = &transferEditor{t.state, t, ed.homes}
 	ed.tokens = &tokenEditor{t.state, t}
 	ed.maintenance = &maintenanceEditor{t.state, t}
@@ -194,7 +194,7 @@ func newEditors(t *txn) *editors {
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
 	ed.secrets = &secretEditor{t.state, t, ed.apps, ed.targets}
-	ed.programs = &programEditor{t.state, t, ed.apps}
+	ed.programs = &liveProgramEditor{t.state, t, ed.apps}
 	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets, ed.ingress, ed.certificates}
 	return ed
 }
@@ -202,7 +202,7 @@ func newEditors(t *txn) *editors {
 func (ed *editors) dispatch(c Command) *Rejected {
 	switch {
 	case c.Found != nil:
-		return ed.settings.foundMesh(*c.Found)
+		return ed.settings.initializeMesh(*c.Found)
 	case c.PutIntents != nil && c.PutIntents.Live != nil:
 		return ed.programs.applyDecision(*c.PutIntents)
 	case c.PutIntents != nil:
@@ -260,12 +260,12 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		ed.state.outbox.acknowledge(*c.Told)
 		return nil
 	case c.Sweep != nil:
-		ed.state.orphans.deleteReported(*c.Sweep)
+		ed.state.orphans.deleteConfirmedGone(*c.Sweep)
 		return nil
 	case c.Thaw != nil:
 		return ed.settings.thaw(*c.Thaw)
 	case c.Lend != nil:
-		return ed.actions.grantTokens(*c.Lend)
+		return ed.actions.grantBudgetTokens(*c.Lend)
 	case c.SettleLoan != nil:
 		ed.state.loans.settleLoan(*c.SettleLoan, ed.tx.index)
 		return nil
@@ -276,7 +276,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.SetStage != nil:
 		return ed.stages.advanceStage(*c.SetStage)
 	case c.NoteAct != nil:
-		return ed.actions.noteAction(*c.NoteAct)
+		return ed.actions.chargeStagedReflexAction(*c.NoteAct)
 	case c.MoveCopy != nil:
 		return ed.transfers.moveCopy(*c.MoveCopy)
 	case c.SetTransfer != nil:
@@ -285,7 +285,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		ed.homes.recordCheckpointsAndLineages(*c.RecordData)
 		return nil
 	case c.SetHolders != nil:
-		return ed.homes.setHolders(*c.SetHolders)
+		return ed.homes.setMirrorHosts(*c.SetHolders)
 	case c.Backup != nil:
 		return ed.homes.requestBackup(*c.Backup)
 	case c.ServiceRange != nil:
@@ -299,7 +299,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.DeleteSecret != nil:
 		return ed.secrets.delete(*c.DeleteSecret)
 	case c.ShareSecrets != nil:
-		return ed.secrets.markKeyShared(*c.ShareSecrets)
+		return ed.secrets.markHostHasWrappingKey(*c.ShareSecrets)
 	case c.Boundaries != nil:
 		return ed.settings.setBoundaries(*c.Boundaries)
 	case c.SelfCordon != nil:
@@ -325,7 +325,7 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.RecordAlerts != nil:
 		return notifyEditor{ed.state, ed.tx}.recordAlerts(*c.RecordAlerts)
 	case c.RecordChore != nil:
-		return ed.targets.recordChore(*c.RecordChore)
+		return ed.targets.recordTaskOutcome(*c.RecordChore)
 	case c.RecordLabels != nil:
 		return ed.hosts.recordLabels(*c.RecordLabels)
 	case c.DeleteHostBlock != nil:

@@ -15,11 +15,11 @@ import (
 type appEditor struct {
 	state    *State
 	tx       *txn
-	homes    *homeEditor
+	homes    *dataLocationEditor
 	senses   *senseEditor
-	targets  *targetEditor
+	targets  *backupTargetEditor
 	ingress  *ingressEditor
-	stages   *stageEditor
+	stages   *reflexStageEditor
 	reflexes *reflexEditor
 }
 
@@ -37,7 +37,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		if r := checkCertificatesHaveRoutes("declare", spec); r != nil {
 			return r
 		}
-		if r := ed.homes.checkSpec(spec); r != nil {
+		if r := ed.homes.checkSpecKeepsVolumeData(spec); r != nil {
 			return r
 		}
 		if r := ed.checkPolicies(spec); r != nil {
@@ -45,7 +45,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		}
 	}
 
-	apps, reflexes := ed.state.apps, ed.state.reflexes // before the change
+	apps, reflexes := ed.state.apps, ed.state.reflexes // kept so that beginStages can see what changed
 	if r := ed.storeApps(c); r != nil {
 		return r
 	}
@@ -84,7 +84,8 @@ func (ed *appEditor) checkUnchanged(expect map[string]uint64) *Rejected {
 	return nil
 }
 
-// storeApps stores the already validated apps of an apply. With Prune it also deletes the other apps of the apply's set.
+// storeApps stores the already validated apps of a PutIntents command. With c.Prune it also deletes the apps of c.Set that
+// the command does not name.
 func (ed *appEditor) storeApps(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Apps {
@@ -103,7 +104,7 @@ func (ed *appEditor) storeApps(c PutIntents) *Rejected {
 				services = append(services, e)
 			}
 		}
-		ed.recordPruned(c.Intents.Apps, services)
+		ed.recordPrunedServices(c.Intents.Apps, services)
 	}
 
 	if ed.state.apps.Len() > MaxApps {
@@ -113,9 +114,9 @@ func (ed *appEditor) storeApps(c PutIntents) *Rejected {
 	return nil
 }
 
-// recordPruned adds the pruned services to the last history entry of each app that remains. It leaves out those that
-// the state before that entry lacked too.
-func (ed *appEditor) recordPruned(remaining []intent.App, services []*AppEntry) {
+// recordPrunedServices records the names of pruned Compose services in the latest history entry of each remaining app. An entry
+// lists only services that were created before it.
+func (ed *appEditor) recordPrunedServices(remaining []intent.App, services []*AppEntry) {
 	if len(services) == 0 || ed.state.level < RepairLevel {
 		return
 	}
@@ -178,7 +179,7 @@ func checkPutIntents(c PutIntents) *Rejected {
 // retries a held rollout or a failed one-shot.
 func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	version := c.Versions[spec.Name]
-	if version == "" { // only in a preview, which does not call Proposal
+	if version == "" { // happens only in a preview, where Proposal has not filled in c.Versions
 		version = ed.state.VersionOf(spec)
 	}
 
@@ -190,7 +191,7 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 			Rollout:  Rollout{Version: version, Started: ed.tx.index},
 			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory()}},
 		}
-		created.Signed = ed.state.keyring.signedVersions(created, version)
+		created.Signed = ed.state.keyring.withSignerOfVersion(created, version)
 		ed.tx.setApp(created)
 		return
 	}
@@ -205,7 +206,7 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	next.Spec, next.Version, next.Modified = spec, version, ed.tx.index
 	next.Versions = maps.Clone(e.Versions)
 	next.Versions[version] = spec
-	next.Signed = ed.state.keyring.signedVersions(next, version)
+	next.Signed = ed.state.keyring.withSignerOfVersion(next, version)
 
 	switch {
 	case version != e.Version:
@@ -264,7 +265,7 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		next.Stopped, next.StoppedCopies = c.Stopped, nil
 		next.recordJobStopped()
-		if e.AwaitsData && !c.Stopped { // the planner places the copies again: a job when it is due, an app after its job
+		if e.AwaitsData && !c.Stopped { // unplace the copies, so that each starts only when it is due or its job has run
 			next.AwaitsData = false
 			ed.unplaceAll(c.App)
 		}
@@ -351,7 +352,7 @@ func unknownCopy(verb string, k CopyKey) *Rejected {
 
 // checkPolicies rejects a new, changed or retried app that violates the signing policy or the image policy.
 func (ed *appEditor) checkPolicies(spec intent.App) *Rejected {
-	if !ed.state.needsAdmission(spec) {
+	if !ed.state.needsPolicyCheck(spec) {
 		return nil
 	}
 	return checkRunPolicies(ed.state, "apply app "+spec.Name, spec)

@@ -9,8 +9,8 @@ import (
 type hostEditor struct {
 	state   *State
 	tx      *txn
-	homes   *homeEditor
-	actions *actionEditor
+	homes   *dataLocationEditor
+	actions *actionBudgetEditor
 	tokens  *tokenEditor
 }
 
@@ -49,7 +49,7 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 		if r := checkWorkerEnrolment(ed.state, c); r != nil {
 			return r
 		}
-		if r := ed.tokens.spendUse(c.Token, c.Name, c.ID); r != nil {
+		if r := ed.tokens.consumeTokenUse(c.Token, c.Name, c.ID); r != nil {
 			return r
 		}
 	}

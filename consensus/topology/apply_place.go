@@ -13,8 +13,8 @@ type placementEditor struct {
 	state   *State
 	tx      *txn
 	leases  *leaseEditor
-	homes   *homeEditor
-	actions *actionEditor
+	homes   *dataLocationEditor
+	actions *actionBudgetEditor
 }
 
 func (ed *placementEditor) place(c Place) *Rejected {
@@ -39,14 +39,14 @@ func (ed *placementEditor) place(c Place) *Rejected {
 			return r
 		}
 	}
-	if r := ed.chargeRebalance(c); r != nil {
+	if r := ed.chargeRebalanceBudget(c); r != nil {
 		return r
 	}
 	if r := ed.actions.chargeFailingCopyMove(c); r != nil {
 		return r
 	}
 	ed.markUnfitHosts(c.Unfit)
-	if r := ed.homes.rehomeUnplaced(c.Rehomed); r != nil {
+	if r := ed.homes.relocateUnplacedData(c.Rehomed); r != nil {
 		return r
 	}
 
@@ -63,16 +63,16 @@ func (ed *placementEditor) place(c Place) *Rejected {
 		if r := ed.leases.checkPlacement(p); r != nil {
 			return r
 		}
-		rehomed := c.rehomedEntry(p.Key())
+		rehomed := c.dataRelocationFor(p.Key())
 		if r := ed.homes.checkPlacement(p, rehomed); r != nil {
 			return r
 		}
 		ed.tx.putPlacement(p)
-		ed.homes.recordHome(p, rehomed)
+		ed.homes.recordDataHost(p, rehomed)
 	}
 
 	for _, p := range c.Put {
-		ed.homes.ensureVolumeOwnersHaveHomes(p)
+		ed.homes.assignHostToVolumeOwners(p)
 	}
 	if r := checkGroupsStayTogether(ed.state, &was, c); r != nil {
 		return r
@@ -134,13 +134,13 @@ func (ed *placementEditor) checkCountsAndPorts(before radix.Tree[*Placement], pu
 	for _, p := range put {
 		if !apps[p.App] {
 			apps[p.App] = true
-			if r := ed.checkCount(before, p.App); r != nil {
+			if r := ed.checkCopyCountLimits(before, p.App); r != nil {
 				return r
 			}
 		}
 		if !hosts[p.Host] {
 			hosts[p.Host] = true
-			if r := ed.checkPorts(p.Host); r != nil {
+			if r := ed.checkHostPortConflicts(p.Host); r != nil {
 				return r
 			}
 		}
@@ -148,9 +148,9 @@ func (ed *placementEditor) checkCountsAndPorts(before radix.Tree[*Placement], pu
 	return nil
 }
 
-// checkCount rejects a Place that raises the number of an app's copies, or of its surge copies, above the limit. After
-// its count was lowered, an app may keep the excess copies until they are removed.
-func (ed *placementEditor) checkCount(before radix.Tree[*Placement], name string) *Rejected {
+// checkCopyCountLimits rejects a Place command that raises the number of an app's copies, or of its surge copies, above the limit.
+// After its count was lowered, an app may keep the excess copies until they are removed.
+func (ed *placementEditor) checkCopyCountLimits(before radix.Tree[*Placement], name string) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(name))
 	limit := app.maxRegularCopies()
 	if app.Spec.PerHost {
@@ -180,7 +180,7 @@ func countCopies(copies radix.Tree[*Placement], app string) (regular, surge int)
 	return regular, surge
 }
 
-func (ed *placementEditor) checkPorts(host string) *Rejected {
+func (ed *placementEditor) checkHostPortConflicts(host string) *Rejected {
 	taken := map[int]CopyKey{}
 	for p := range entriesOfAppOrHost(ed.state.copiesByHost, host) {
 		for _, port := range ed.state.hostPorts(*p) {
@@ -202,7 +202,7 @@ func (a *App) HostPorts(p Placement) map[string]int {
 	return p.Ports
 }
 
-// hostPorts returns the numbers of App.HostPorts, sorted.
+// hostPorts returns the sorted port numbers that a placement occupies on its host.
 func (s *State) hostPorts(p Placement) []int {
 	ports := p.Ports
 	if e, ok := s.apps.Get([]byte(p.App)); ok {
@@ -236,10 +236,10 @@ func (ed *placementEditor) clearStoppedMark(k CopyKey) {
 	}
 }
 
-// chargeRebalance charges the moves that a Place begins to the rebalance budget, and enforces that budget independently
-// of the planner. Place.Returned lists the earlier moves that no longer count, because only the leader knows their
-// ages.
-func (ed *placementEditor) chargeRebalance(c Place) *Rejected {
+// chargeRebalanceBudget charges the rebalancing moves that a Place command begins to the rebalance budget, and enforces that
+// budget independently of the planner. The command lists the expired moves in c.Returned, because only the leader knows
+// their ages.
+func (ed *placementEditor) chargeRebalanceBudget(c Place) *Rejected {
 	begun := 0
 	for _, p := range c.Put {
 		if old, ok := ed.state.copies.Get(copyKey(p.Key())); p.Relief != nil && p.Relief.Balance && (!ok || old.Relief == nil) {

@@ -12,7 +12,7 @@ const MaxReason = 1024
 type rolloutEditor struct {
 	state *State
 	tx    *txn
-	homes *homeEditor
+	homes *dataLocationEditor
 }
 
 func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
@@ -55,7 +55,7 @@ func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 		next.Stable = e.Version
 	}
 	ed.tx.setApp(next)
-	ed.markSmokeHostsChanged(e.App, next)
+	ed.markSmokeCheckHostsChanged(e.App, next)
 	return nil
 }
 
@@ -69,8 +69,8 @@ func (ed *rolloutEditor) swapSurgeCopies(app string) {
 	}
 }
 
-// markSmokeHostsChanged marks the assignments of the hosts whose smoke checks begin or end as changed.
-func (ed *rolloutEditor) markSmokeHostsChanged(before, after App) {
+// markSmokeCheckHostsChanged flags a host's assignments as changed if the smoke checks of one of its copies begin or end.
+func (ed *rolloutEditor) markSmokeCheckHostsChanged(before, after App) {
 	for p := range entriesOfAppOrHost(ed.state.copies, after.Spec.Name) {
 		if before.assignmentFor(*p).Smoke != after.assignmentFor(*p).Smoke {
 			ed.tx.changedHosts[p.Host] = true
@@ -126,7 +126,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to]); r != nil && !(e.OnTrial() && to == e.Stable) {
 		return r
 	}
-	next.Signed = ed.state.keyring.signedVersions(next, to)
+	next.Signed = ed.state.keyring.withSignerOfVersion(next, to)
 
 	if e.OnTrial() && to == e.Stable {
 		const reason = "a user asked for it"
@@ -146,8 +146,9 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	return nil
 }
 
-// Earlier returns the default target of a rollback, or "" if there is none. During a trial that is the stable version.
-// Otherwise it is the last other version that rolled out successfully and differs in more than renewed certificates.
+// Earlier returns the default target of a rollback, or "" if there is none. While a new version is still unproved, the
+// target is the stable version. Otherwise it is the last other version that rolled out successfully and differs in more than
+// renewed certificates.
 func (a App) Earlier() string {
 	if a.OnTrial() {
 		return a.Stable

@@ -10,7 +10,7 @@ type settingsEditor struct {
 	tx    *txn
 }
 
-func (ed *settingsEditor) foundMesh(f Found) *Rejected {
+func (ed *settingsEditor) initializeMesh(f Found) *Rejected {
 	switch {
 	case ed.state.meshID != "":
 		return reject(RejectConflict, "found mesh %q: this is already mesh %q (%s)", f.Name, ed.state.meshName, ed.state.meshID)

@@ -10,15 +10,16 @@ import (
 // Assignment is a copy that a host should run: its placement, the specification of its version, and its data.
 type Assignment struct {
 	Placement Placement  `json:"placement"`
-	Spec      intent.App `json:"spec"` // of Placement.Version; Stop, Restart, Update as last applied
+	Spec      intent.App `json:"spec"` // spec of Placement.Version, with the app's latest Stop, Restart and Update
 	// Created is App.Created. It distinguishes an app from a deleted app of the same name.
 	Created uint64 `json:"created,omitempty"`
 	// Data identifies the copy's data, if the app has volumes.
 	Data Data `json:"data,omitzero"`
-	// Checkpoint is the last recorded description of that data.
+	// Checkpoint is the last recorded description of the copy's data.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
-	Lineage    Lineage    `json:"lineage,omitempty"` // Home.Lineage
-	// Began is the reason why this copy of an app with peers started with empty volumes; EmptyCause interprets "".
+	Lineage    Lineage    `json:"lineage,omitempty"` // identity and history of the copy's data, from Home.Lineage
+	// Began is the reason why this copy started with empty volumes. It is set only for an app with peers. The EmptyCause
+	// method interprets an empty value.
 	Began EmptyCause `json:"began,omitempty"`
 	// Borrowed lists the volumes of Spec whose files are in another copy's directory, sorted by name.
 	Borrowed []Borrowed `json:"borrowed,omitempty"`
@@ -28,7 +29,7 @@ type Assignment struct {
 	// Standby marks a copy that is not placed on this host. The host gets it only to run a one-off command.
 	Standby bool `json:"standby,omitempty"`
 	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayMigrate. It is
-	// always false below LineageLevel.
+	// always false below feature level LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
 }
 
@@ -41,41 +42,41 @@ type HostAssignments struct {
 	Index       uint64       `json:"index"`
 	Drain       Drain        `json:"drain"`
 	Assignments []Assignment `json:"assignments"`
-	Packages    []Package    `json:"packages,omitempty"` // of every kept version of the apps assigned here
+	Packages    []Package    `json:"packages,omitempty"` // packages of every kept version of the apps assigned to this host
 	Leases      []HeldLease  `json:"leases,omitempty"`   // singleton and address leases of this host, by app; includes apps that were unassigned
 
 	Senses   []intent.Sense  `json:"senses,omitempty"`   // user-defined senses, by name
-	Reflexes []intent.Reflex `json:"reflexes,omitempty"` // outside of apps, by name; those of apps are in Assignments
-	Stages   []RuleStage     `json:"stages,omitempty"`   // stages of both kinds of reflexes, by name
+	Reflexes []intent.Reflex `json:"reflexes,omitempty"` // reflexes declared outside of apps, by name; an app's own are in its Assignment
+	Stages   []RuleStage     `json:"stages,omitempty"`   // rollout stages of reflexes, declared inside or outside of apps, sorted by name
 
-	Secrets []SecretRef `json:"secrets,omitempty"` // the values that Assignments and Targets name, sorted; the host fetches them
+	Secrets []SecretRef `json:"secrets,omitempty"` // secret values that the host must fetch for Assignments and Targets, sorted
 
-	SignaturesRequired bool        `json:"signatures_required,omitempty"` // Signing.Required
-	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures that admitted Packages
+	SignaturesRequired bool        `json:"signatures_required,omitempty"` // whether the mesh requires signed packages
+	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures on which the mesh accepted the entries of Packages
 
-	ImageRootOff bool `json:"image_root_off,omitempty"` // Images.RootOff
+	ImageRootOff bool `json:"image_root_off,omitempty"` // whether copies of images are forbidden to run as root
 
-	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // see SetSelfCordon
+	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // whether hosts are forbidden to cordon themselves
 
-	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // by ID
-	Proofs  []ProofOrder  `json:"proofs,omitempty"`   // by ID
-	Loads   []LoadOrder   `json:"loads,omitempty"`    // by ID
+	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // one-off commands that the host is to run, sorted by ID
+	Proofs  []ProofOrder  `json:"proofs,omitempty"`   // test restores of backups that the host is to run, sorted by ID
+	Loads   []LoadOrder   `json:"loads,omitempty"`    // dumps that the host is to load into its copies, sorted by ID
 
-	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
-	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // of which the host is the home or the holder
-	Backups   []BackupOrder   `json:"backups,omitempty"`   // that the host makes as the home
-	Targets   []TargetOrder   `json:"targets,omitempty"`   // that the host backs up to or restores from, by name
+	Transfers []TransferOrder `json:"transfers,omitempty"` // data transfers that the host takes part in, sorted by app
+	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // mirrors that the host sends from its own copies or keeps for other hosts
+	Backups   []BackupOrder   `json:"backups,omitempty"`   // backups that the host makes of its own copies
+	Targets   []TargetOrder   `json:"targets,omitempty"`   // backup targets that the host writes to or restores from, sorted by name
 
 	Ingress *IngressOrder `json:"ingress,omitempty"` // set if the host is to run the ingress
 
-	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
-	GossipStep uint64 `json:"gossip_step,omitempty"` // GossipRotation.Step; a host with a lower step fetches the keys
+	Level      uint   `json:"level,omitempty"`       // the mesh's feature level; 0 while it is below AccessLevel
+	GossipStep uint64 `json:"gossip_step,omitempty"` // current step of the gossip key rotation; a host that is behind fetches the keys
 
 	Maintenance *MaintenanceOrder `json:"maintenance,omitempty"` // set while this host is being rebooted or upgraded
 
 	Settings *HostSettings `json:"settings,omitempty"`
 
-	Removing bool        `json:"removing,omitempty"` // Host.Removing
+	Removing bool        `json:"removing,omitempty"` // whether the host is being drained in order to be removed
 	Revoked  []string    `json:"revoked,omitempty"`  // ids of hosts that are to be refused, sorted
 	Gone     *Revocation `json:"gone,omitempty"`     // set if this host was removed: it must clean up and forget the mesh
 }
@@ -85,7 +86,7 @@ type Slice = HostAssignments
 
 // AssignmentsOf returns the assignments of a host. For a host that is not enrolled they are empty, with Index 0.
 func (s *State) AssignmentsOf(host string) HostAssignments {
-	share := assignmentSelector{s, host}
+	share := hostAssignmentBuilder{s, host}
 	out := HostAssignments{MeshID: s.meshID, Host: host, Era: s.era, Drain: DrainNone}
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		out.Index, out.Drain, out.Removing, out.Revoked = e.assignmentsIndex, e.Drain, e.Removing, revokedIDs(s.revoked)
@@ -110,14 +111,14 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	}
 
 	out.Packages, out.Transfers, out.Secrets = share.neededPackages(), share.transferOrders(), AssignedSecrets(s, host)
-	out.Mirrors, out.Targets, out.Ingress = share.mirrorOrders(), share.targetOrders(), share.ingressOrder()
+	out.Mirrors, out.Targets, out.Ingress = share.mirrorOrders(), share.backupTargetsInUse(), share.ingressOrder()
 	out.Backups = share.backupOrders()
 	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
 }
 
-// AssignmentsIndex returns Era and Index of State.AssignmentsOf, at the cost of one lookup.
+// AssignmentsIndex returns the era and the index of a host's assignments, without the cost of building them.
 func AssignmentsIndex(s *State, host string) (era, index uint64) {
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		index = e.assignmentsIndex
@@ -132,14 +133,14 @@ func (s *State) Farewell(id string) (HostAssignments, bool) {
 	return HostAssignments{MeshID: s.meshID, Host: r.Name, Era: s.era, Index: r.Index, Drain: DrainDrained, Gone: &r}, ok
 }
 
-// assignmentSelector selects the parts of a state that go into one host's assignments.
-type assignmentSelector struct {
+// hostAssignmentBuilder selects the parts of a state that go into one host's assignments.
+type hostAssignmentBuilder struct {
 	state *State
 	host  string
 }
 
 // heldLeases returns the current leases that the host holds, sorted by app.
-func (h assignmentSelector) heldLeases() (list []HeldLease) {
+func (h hostAssignmentBuilder) heldLeases() (list []HeldLease) {
 	for l := range radix.Values(h.state.leases) {
 		if l.Host == h.host && !l.Over {
 			list = append(list, HeldLease{App: l.App, Token: l.Token, Boot: l.Boot, Hold: l.Timers.Hold, Fence: l.Timers.Fence()})
@@ -149,7 +150,7 @@ func (h assignmentSelector) heldLeases() (list []HeldLease) {
 }
 
 // neededPackages returns the packages of the apps that have copies on the host.
-func (h assignmentSelector) neededPackages() []Package {
+func (h hostAssignmentBuilder) neededPackages() []Package {
 	var list []Package
 	last := ""
 	for p := range entriesOfAppOrHost(h.state.copiesByHost, h.host) {
@@ -165,7 +166,7 @@ func (h assignmentSelector) neededPackages() []Package {
 }
 
 // transferOrders lists the transfers that a host takes part in.
-func (h assignmentSelector) transferOrders() (list []TransferOrder) {
+func (h hostAssignmentBuilder) transferOrders() (list []TransferOrder) {
 	for x := range radix.Values(h.state.transfers) {
 		if x.Empty || x.From != h.host && x.To != h.host && x.Source.Holder.Host != h.host {
 			continue
@@ -184,8 +185,8 @@ func (h assignmentSelector) transferOrders() (list []TransferOrder) {
 	return list
 }
 
-// targetOrders returns the backup targets that a host uses.
-func (h assignmentSelector) targetOrders() (list []TargetOrder) {
+// backupTargetsInUse returns the backup targets that a host uses.
+func (h hostAssignmentBuilder) backupTargetsInUse() (list []TargetOrder) {
 	if h.state.targets.Len() == 0 {
 		return nil
 	}
@@ -193,7 +194,7 @@ func (h assignmentSelector) targetOrders() (list []TargetOrder) {
 	used := map[string]bool{}
 	host, _ := h.state.Host(h.host)
 	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {
-		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // a mirror that it holds may just have got a backup
+		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // a backup may just have been added to a mirror on a worker, which must get no target
 	}
 	for _, o := range h.backupOrders() {
 		used[o.Backup.To] = true
@@ -211,7 +212,7 @@ func (h assignmentSelector) targetOrders() (list []TargetOrder) {
 
 	for t := range radix.Values(h.state.targets) {
 		if used[t.Spec.Name] {
-			o, _ := h.state.targetOrder(t.Spec.Name)
+			o, _ := h.state.backupTargetSettings(t.Spec.Name)
 			list = append(list, o)
 		}
 	}
@@ -230,7 +231,7 @@ func (s HostAssignments) Target(name string) (TargetOrder, bool) {
 
 // stagedReflexes returns, for each reflex whose new version is being rolled out in stages, which version is in force on
 // this host. It leaves out the reflexes of apps that have no copy on the host.
-func (h assignmentSelector) stagedReflexes() (list []RuleStage) {
+func (h hostAssignmentBuilder) stagedReflexes() (list []RuleStage) {
 	for st := range radix.Values(h.state.stages) {
 		if app, _, inApp := strings.Cut(st.Rule, "/"); inApp && !h.hasApp(app) {
 			continue
@@ -244,7 +245,7 @@ func (h assignmentSelector) stagedReflexes() (list []RuleStage) {
 	return list
 }
 
-func (h assignmentSelector) hasApp(app string) bool {
+func (h hostAssignmentBuilder) hasApp(app string) bool {
 	for p := range entriesOfAppOrHost(h.state.copiesByHost, h.host) {
 		if p.App == app {
 			return true

@@ -14,7 +14,7 @@ import (
 type Backup struct {
 	State  *State
 	Seen   Observations
-	Voters []string  // by name
+	Voters []string  // host names of the voters
 	Saved  time.Time // by the clock of the host that saved it; for display
 	By     string    // the release that saved it; for display
 }
@@ -25,21 +25,21 @@ var backupFormat = fileFormat{"GNGLSNAP", 1, "a file of ganglion snapshot save"}
 // backupCodec decodes snapshot files and ignores unknown fields, because observations are not part of the state. The
 // state within the file is still read strictly. No field may be added to the file, because the first release rejects
 // unknown ones. The variable is never modified.
-var backupCodec = codecWith(1<<27, cbor.ExtraDecErrorNone)
+var backupCodec = newCodecWithStrictness(1<<27, cbor.ExtraDecErrorNone)
 
 // backupImage is the serialized form of a Backup.
 type backupImage struct {
 	SavedUnix int64          `json:"saved_unix"`
 	By        string         `json:"by"`
 	Voters    []string       `json:"voters"`
-	State     []byte         `json:"state"` // as (*State).Write writes it
-	Seen      Observations   `json:"seen"`  // without Hosts
+	State     []byte         `json:"state"` // the state, encoded by State.Write
+	Seen      Observations   `json:"seen"`  // the observations, except those of single hosts, which are in Hosts
 	Hosts     []hostObsImage `json:"hosts"`
 }
 
 type hostObsImage struct {
 	Host   string         `json:"host"`
-	Seen   HostObs        `json:"seen"` // without Copies
+	Seen   HostObs        `json:"seen"` // the host's observations, except those of its copies, which are in Copies
 	Copies []copyObsImage `json:"copies"`
 }
 

@@ -6,10 +6,10 @@ import "github.com/ganglion-mesh/ganglion/intent"
 type BackupOrder struct {
 	Copy      CopyKey       `json:"copy"`
 	Data      Data          `json:"data"`
-	Volumes   []string      `json:"volumes"` // intent.App.VolumeDirs
+	Volumes   []string      `json:"volumes"` // directories of the copy's volumes, from intent.App.VolumeDirs
 	Backup    intent.Backup `json:"backup"`
-	Requested uint64        `json:"requested,omitempty"` // Home.Requested
-	Rank      int           `json:"rank,omitempty"`      // DataPlace.Rank
+	Requested uint64        `json:"requested,omitempty"` // identifies the latest backup that a user requested; see Home.Requested
+	Rank      int           `json:"rank,omitempty"`      // the app's position in the order in which its set of apps is backed up
 
 	// Port and Series are set for an app with peers, which has one dump for all its copies. The host makes the dump
 	// only while its copy is selected for Port. It saves the dump under the name of copy 0, with the lineage Series.
@@ -17,12 +17,12 @@ type BackupOrder struct {
 	Series Lineage `json:"series,omitempty"`
 }
 
-// BackupOrder returns the part of the order that is about backups.
+// BackupOrder returns the backup instructions that a mirror order contains.
 func (o MirrorOrder) BackupOrder() BackupOrder {
 	return BackupOrder{Copy: o.Copy, Data: o.Data, Volumes: o.Volumes, Backup: o.Backup, Requested: o.Requested, Rank: o.Place.Rank}
 }
 
-// HomeBackup is the state of the backups that a copy's home makes.
+// HomeBackup is the status of the backups that a host makes of one of its own copies.
 type HomeBackup struct {
 	Copy CopyKey `json:"copy"`
 	BackupObs
@@ -30,7 +30,7 @@ type HomeBackup struct {
 
 // backupOrders returns the orders for the backups that the host makes of its own copies. A worker gets none, because the
 // credentials of a target give access to the backups of all apps.
-func (h assignmentSelector) backupOrders() (list []BackupOrder) {
+func (h hostAssignmentBuilder) backupOrders() (list []BackupOrder) {
 	host, _ := h.state.Host(h.host)
 	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {
 		if !o.Backup.AtHome() || host.Worker {
@@ -39,7 +39,7 @@ func (h assignmentSelector) backupOrders() (list []BackupOrder) {
 		app, _ := h.state.App(o.Copy.App)
 		if home, _ := app.Home(o.Copy.N); home.IsOn(host) && app.HasFiles(home) {
 			order := o.BackupOrder()
-			order.Port, order.Series, order.Rank = app.Spec.DumpPort(), h.state.DumpSeries(app), h.state.dataSaveOrderOf(app).Rank
+			order.Port, order.Series, order.Rank = app.Spec.DumpPort(), h.state.DumpSeries(app), h.state.backupOrderPositionOf(app).Rank
 			list = append(list, order)
 		}
 	}

@@ -13,15 +13,15 @@ import (
 // MaxBackupTargets limits the backup targets of a mesh.
 const MaxBackupTargets = 32
 
-// BackupTarget is a declared backup target as stored, with the outcomes of the leader's chores.
+// BackupTarget is a declared backup target as stored, with the outcomes of the leader's recurring tasks on it.
 type BackupTarget struct {
 	Spec     intent.BackupTarget `json:"spec"`
 	Set      string              `json:"set,omitempty"`
 	Modified uint64              `json:"modified"` // index of the last change of Spec or Set
 	Check    Chore               `json:"check,omitzero"`
-	Mesh     Chore               `json:"mesh,omitzero"` // zero without Spec.Mesh
-	// RepositoryID is restic's id of the repository. It is empty until the leader has opened the
-	// repository at LineageLevel.
+	Mesh     Chore               `json:"mesh,omitzero"` // outcomes of backing up the mesh's own snapshot; zero if Spec.Mesh is not set
+	// RepositoryID is restic's id of the repository. The leader records it when it opens the repository, from feature level
+	// LineageLevel on.
 	RepositoryID string `json:"repository_id,omitempty"`
 	// Existed is set if the repository is known to have existed although RepositoryID is empty: the target was restored
 	// from a snapshot that records a successful check.
@@ -31,7 +31,7 @@ type BackupTarget struct {
 // ChoreKind names work that the leader does on a target.
 type ChoreKind string
 
-// The chores of a target.
+// The recurring tasks that the leader runs on a backup target.
 const (
 	ChoreCheck ChoreKind = "check" // remove old backups, and check the repository
 	ChoreMesh  ChoreKind = "mesh"  // back up the mesh's own snapshot
@@ -41,7 +41,7 @@ const (
 type Chore struct {
 	Since int64  `json:"since,omitempty"` // when the chore was declared for this repository
 	Done  int64  `json:"done,omitempty"`  // the end of the last success
-	Count int    `json:"count,omitempty"` // successes
+	Count int    `json:"count,omitempty"` // number of successful attempts
 	Tried int64  `json:"tried,omitempty"` // the end of the last attempt
 	Why   string `json:"why,omitempty"`   // why the last attempt failed
 	// Failures counts the failed attempts since the last success, or since the last change of the
@@ -62,8 +62,8 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 	return Chore{}, "", false
 }
 
-// awaitsRepositoryInit reports whether the leader has yet to initialise the repository, which it does in the first
-// check with the current location and credentials. Below LineageLevel it is false for a local directory, which is
+// awaitsRepositoryInit reports whether the leader has yet to initialise the repository. The leader does so in its first
+// check with the current location and credentials. Below feature level LineageLevel, a local directory never waits: it is
 // initialised under a lock and has no recorded id.
 func (t BackupTarget) awaitsRepositoryInit(level uint) bool {
 	return (!t.Spec.Local() || level >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
@@ -80,8 +80,8 @@ type RecordChore struct {
 	Repository string    `json:"repository"`
 	Kind       ChoreKind `json:"kind"`
 	At         int64     `json:"at"`              // Unix seconds
-	Why        string    `json:"why,omitempty"`   // empty: it succeeded
-	Saved      string    `json:"saved,omitempty"` // as in Chore
+	Why        string    `json:"why,omitempty"`   // why the chore failed; empty if it succeeded
+	Saved      string    `json:"saved,omitempty"` // digest of the declarations and secrets in a backup of the mesh
 }
 
 // RecordRepository stores the restic id of a target's repository. It is rejected if the target's repository has
@@ -95,16 +95,16 @@ type RecordRepository struct {
 // TargetOrder holds the settings and secrets that a host needs to use a backup target.
 type TargetOrder struct {
 	Spec    intent.BackupTarget `json:"spec"`
-	Secrets []SecretRef         `json:"secrets"` // the current values, by name
+	Secrets []SecretRef         `json:"secrets"` // current values of the target's secrets, sorted by name
 	// Opening is set while the leader is to initialise the repository. Backups wait for that, because
 	// two hosts that initialise remote storage at once damage the repository.
 	Opening bool `json:"opening,omitempty"`
 	// Opened is set if the repository is known to have existed. No host may then initialise it again.
 	Opened       bool   `json:"opened,omitempty"`
-	RepositoryID string `json:"repository_id,omitempty"` // empty: not recorded
+	RepositoryID string `json:"repository_id,omitempty"` // restic's id of the repository; empty if none is recorded
 }
 
-// BackupTargetKey is the key of a target in PutIntents.Expect, beside the names of apps.
+// BackupTargetKey returns the key that identifies a backup target in the map PutIntents.Expect.
 func BackupTargetKey(name string) string { return KeyOf(intent.ChangeBackupTarget, name) }
 
 // BackupTargets returns all backup targets, by name; nil if there are none.
@@ -119,9 +119,9 @@ func (s *State) BackupTargets() (list []BackupTarget) {
 func (s *State) BackupTarget(name string) (BackupTarget, bool) { return lookupValue(s.targets, name) }
 
 // TargetOrderOf returns the settings and secrets of a backup target, for the leader's own use.
-func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.targetOrder(name) }
+func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.backupTargetSettings(name) }
 
-func (s *State) targetOrder(name string) (TargetOrder, bool) {
+func (s *State) backupTargetSettings(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
 	o := TargetOrder{Spec: t.Spec, Opening: t.awaitsRepositoryInit(s.level), RepositoryID: t.RepositoryID}
 	o.Opened = t.RepositoryID != "" || t.Existed || t.Check.Done != 0 || t.Mesh.Done != 0
@@ -148,15 +148,15 @@ func UnknownBackupTarget(verb, name string) *Rejected {
 	return reject(RejectUnknown, "%s backup target %q: there is no such target (ganglion backup list)", verb, Clip(name))
 }
 
-// targetEditor stores and removes backup targets.
-type targetEditor struct {
+// backupTargetEditor stores and removes backup targets.
+type backupTargetEditor struct {
 	state *State
 	tx    *txn
 }
 
-// storeTargets stores the backup targets of an apply. With Prune it also deletes the other targets of the apply's set.
-// The apps of c must be stored already.
-func (ed *targetEditor) storeTargets(c PutIntents) *Rejected {
+// storeTargets stores the backup targets of a PutIntents command. With c.Prune it also deletes the targets of c.Set that the
+// command does not name. The apps of c must be stored already.
+func (ed *backupTargetEditor) storeTargets(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.BackupTargets {
 		if r := ed.putTarget(spec, c.Set, named); r != nil {
@@ -185,7 +185,7 @@ func (ed *targetEditor) storeTargets(c PutIntents) *Rejected {
 	return ed.checkCount()
 }
 
-func (ed *targetEditor) checkCount() *Rejected {
+func (ed *backupTargetEditor) checkCount() *Rejected {
 	if n := ed.state.targets.Len(); n > MaxBackupTargets {
 		return reject(RejectLimit, "declare backup targets: the mesh would have %d, the limit is %d", n, MaxBackupTargets)
 	}
@@ -203,7 +203,7 @@ func checkPasswordNotGenerated(s *State, spec intent.BackupTarget) *Rejected {
 }
 
 // putTarget stores one target, and adds it to named. Applying the same target again changes nothing.
-func (ed *targetEditor) putTarget(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
+func (ed *backupTargetEditor) putTarget(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
 	if err := intent.CheckName(spec.Name); err != nil {
 		return reject(RejectInvalid, "declare backup target: %v", err)
 	}
@@ -237,7 +237,7 @@ func (ed *targetEditor) putTarget(spec intent.BackupTarget, set string, named ma
 	} else if moved || old.Spec.Mesh == nil {
 		next.Mesh = fresh
 	}
-	if !same { // if only the set changed, the hosts need no update
+	if !same { // hosts need no update if the target only moved to another set of declarations
 		next.Check.Failures, next.Mesh.Failures = 0, 0
 		ed.tx.markAllHostsChanged()
 	}
@@ -245,11 +245,11 @@ func (ed *targetEditor) putTarget(spec intent.BackupTarget, set string, named ma
 	return nil
 }
 
-func (ed *targetEditor) save(t BackupTarget) {
+func (ed *backupTargetEditor) save(t BackupTarget) {
 	ed.state.targets, ed.tx.changed = insert(ed.state.targets, t.Spec.Name, &t), true
 }
 
-func (ed *targetEditor) delete(c DeleteTarget) *Rejected {
+func (ed *backupTargetEditor) delete(c DeleteTarget) *Rejected {
 	if _, ok := ed.state.BackupTarget(c.Name); !ok {
 		return UnknownBackupTarget("delete", c.Name)
 	}
@@ -266,13 +266,13 @@ func (ed *targetEditor) delete(c DeleteTarget) *Rejected {
 	return nil
 }
 
-func (ed *targetEditor) drop(name string) {
+func (ed *backupTargetEditor) drop(name string) {
 	ed.state.targets = remove(ed.state.targets, name)
 	ed.tx.markAllHostsChanged()
 }
 
 // handleSecretChange resets the failure counts of the targets that use a changed secret, and updates all hosts.
-func (ed *targetEditor) handleSecretChange(secret string) {
+func (ed *backupTargetEditor) handleSecretChange(secret string) {
 	for _, name := range TargetsUsing(ed.state, secret) {
 		t, _ := ed.state.BackupTarget(name)
 		t.Check.Failures, t.Mesh.Failures = 0, 0
@@ -281,8 +281,8 @@ func (ed *targetEditor) handleSecretChange(secret string) {
 	}
 }
 
-// checkSecret rejects a generated value for a secret that is the password of a backup target.
-func (ed *targetEditor) checkSecret(secret string) *Rejected {
+// checkSecretIfPassword rejects a generated value for a secret that is the password of a backup target.
+func (ed *backupTargetEditor) checkSecretIfPassword(secret string) *Rejected {
 	for t := range radix.Values(ed.state.targets) {
 		if t.Spec.Password == secret {
 			return checkPasswordNotGenerated(ed.state, t.Spec)
@@ -291,7 +291,7 @@ func (ed *targetEditor) checkSecret(secret string) *Rejected {
 	return nil
 }
 
-func (ed *targetEditor) recordChore(c RecordChore) *Rejected {
+func (ed *backupTargetEditor) recordTaskOutcome(c RecordChore) *Rejected {
 	t, ok := ed.state.BackupTarget(c.Target)
 	chore, _, has := t.Chore(c.Kind)
 	if !ok || !has || t.Spec.Repository != c.Repository {
@@ -314,7 +314,7 @@ func (ed *targetEditor) recordChore(c RecordChore) *Rejected {
 	return nil
 }
 
-func (ed *targetEditor) recordRepository(c RecordRepository) *Rejected {
+func (ed *backupTargetEditor) recordRepository(c RecordRepository) *Rejected {
 	t, ok := ed.state.BackupTarget(c.Target)
 	if !ok || t.Spec.Repository != c.Repository {
 		return reject(RejectConflict, "record the repository of backup target %s: the target has changed meanwhile", Clip(c.Target))
@@ -330,7 +330,7 @@ func (ed *targetEditor) recordRepository(c RecordRepository) *Rejected {
 
 // restore replaces the backup targets with those of a snapshot. A target whose location is unchanged keeps its chore
 // records and its repository id, because they describe the present mesh.
-func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
+func (ed *backupTargetEditor) restore(saved []BackupTarget) *Rejected {
 	named := map[string]bool{}
 	for _, t := range saved {
 		if r := ed.putTarget(t.Spec, t.Set, named); r != nil {

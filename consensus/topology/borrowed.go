@@ -8,18 +8,18 @@ import (
 // Borrowed is a volume that a copy mounts from the directory of another copy, the lender. The lender is always copy 0
 // of an app. A volume is borrowed if it has From, or if it is Shared and the copy is not copy 0.
 type Borrowed struct {
-	Volume string  `json:"volume"`           // its name in Assignment.Spec, which has Path, Subdir and ReadOnly
-	Lender CopyKey `json:"lender"`           // may have no assignment: its app may be a job, or have no copies
-	Dir    string  `json:"dir"`              // relative to the lender's directory, as intent.App.VolumeDir
-	Source string  `json:"source,omitempty"` // of the lender's volume, like Owner and Mode
+	Volume string  `json:"volume"`           // the volume's name in Assignment.Spec, where its Path, Subdir and ReadOnly are
+	Lender CopyKey `json:"lender"`           // the copy that owns the volume; may be unassigned if its app is a job or has no copies
+	Dir    string  `json:"dir"`              // the volume's directory, relative to the directory of the copy that owns it
+	Source string  `json:"source,omitempty"` // Source, Owner and Mode are copied from the lending app's volume
 	Owner  string  `json:"owner,omitempty"`
 	Mode   string  `json:"mode,omitempty"`
-	// Created, Data and Checkpoint are those of an Assignment of the lender. Data.ID is 0 if this host
-	// does not have the lender's data. The copy must not start then.
+	// Created, Data and Checkpoint describe the lending copy, like the fields of the same names in Assignment. Data.ID is 0
+	// if this host does not have the lender's data; the borrowing copy must not start then.
 	Created    uint64     `json:"created,omitempty"`
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
-	Volumes    []string   `json:"volumes,omitempty"` // intent.App.VolumeDirs of the lender
+	Volumes    []string   `json:"volumes,omitempty"` // directories of all volumes of the lending copy
 }
 
 // borrowedVolumes returns the borrowed volumes of an assignment, by name.
@@ -56,9 +56,9 @@ func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
 	return list
 }
 
-// ensureVolumeOwnersHaveHomes gives a home to each copy whose volumes the newly placed copy p mounts, unless it has
-// one. The new home is p's host.
-func (ed *homeEditor) ensureVolumeOwnersHaveHomes(p Placement) {
+// assignHostToVolumeOwners makes p's host the home host of each copy whose volumes p mounts, unless that copy already has
+// a home host. p is a newly placed copy.
+func (ed *dataLocationEditor) assignHostToVolumeOwners(p Placement) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	made := app.Versions[p.Version]
 	if !made.Grouped() {

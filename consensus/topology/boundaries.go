@@ -9,18 +9,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Boundary is a value of the settings workers and confined_reach.
+// Boundary is a value of the mesh settings "workers" and "confined_reach".
 type Boundary string
 
 // Values of Boundary.
 const (
-	BoundaryAny   Boundary = "any"    // the default of both
+	BoundaryAny   Boundary = "any"    // no restriction; the default of both settings
 	BoundaryOptIn Boundary = "opt-in" // a worker gets only apps that allow it
-	BoundaryOwn   Boundary = "own"    // a confined token adds dependencies only on its own apps
+	BoundaryOwn   Boundary = "own"    // a token that is limited to some apps may add dependencies only on those apps
 )
 
-// Boundaries are the settings that limit workers and confined tokens. In a command, an empty field
-// leaves its setting unchanged.
+// Boundaries are the mesh settings that restrict worker hosts, and operator tokens that are confined to some apps. In a
+// command, an empty field leaves its setting unchanged.
 type Boundaries struct {
 	Workers       Boundary `json:"workers,omitempty"`
 	ConfinedReach Boundary `json:"confined_reach,omitempty"`
@@ -68,15 +68,15 @@ func (ed *settingsEditor) setBoundaries(c Boundaries) *Rejected {
 func CheckOptIn(s *State) *Rejected {
 	next := *s
 	next.boundaries.Workers = BoundaryOptIn
-	if apps := appsBarredFromTheirWorkers(&next); len(apps) > 0 && s.boundaries != next.boundaries {
+	if apps := appsOnForbiddenWorkers(&next); len(apps) > 0 && s.boundaries != next.boundaries {
 		return reject(RejectConflict, "set workers=opt-in: these apps have copies on workers and do not allow that: %s; give them place.workers = true, or drain the workers first", strings.Join(apps, ", "))
 	}
 	return nil
 }
 
-// appsBarredFromTheirWorkers returns the apps that have a copy on a worker, or are moving one there, although the
-// setting workers forbids it.
-func appsBarredFromTheirWorkers(s *State) (apps []string) {
+// appsOnForbiddenWorkers returns the apps that have a copy on a worker, or are moving one there, although the "workers"
+// setting forbids it.
+func appsOnForbiddenWorkers(s *State) (apps []string) {
 	for p := range radix.Values(s.copies) {
 		if Barred(s, p.App, p.Host) {
 			apps = append(apps, p.App)

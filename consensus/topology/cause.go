@@ -7,7 +7,7 @@ import (
 // Ref identifies a fact permanently. The id of the fact's event is derived from it.
 type Ref struct {
 	Era   uint64 `json:"era,omitempty"`
-	Index uint64 `json:"index,omitempty"` // of the command
+	Index uint64 `json:"index,omitempty"` // log index of the command that produced the fact
 	Nth   int    `json:"nth,omitempty"`   // position among the command's facts
 	At    int64  `json:"at,omitempty"`    // Unix milliseconds by the proposer's clock; for display
 }
@@ -16,12 +16,12 @@ type Ref struct {
 // cause.
 type Cause struct {
 	Fact  Ref    `json:"fact,omitzero"`
-	Event string `json:"event,omitempty"` // its id
+	Event string `json:"event,omitempty"` // id of the host's event
 }
 
-// appCause returns the cause of a change to an app's copies: this command's fact about the
-// app, or else the app's latest earlier fact.
-func (fb *factBuilder) appCause(app string) Cause {
+// causeOfAppChange returns the cause of a change to an app's copies. That is the fact which the current command recorded about the
+// app or, if there is none, the app's latest earlier fact.
+func (fb *factBuilder) causeOfAppChange(app string) Cause {
 	for i := len(fb.tx.facts) - 1; i >= 0; i-- {
 		if fb.tx.facts[i].causesAppChanges(app) {
 			return Cause{Fact: fb.tx.facts[i].Ref}
@@ -42,8 +42,8 @@ func (f Fact) causesAppChanges(app string) bool {
 	return false
 }
 
-// removalCause returns the fact in which this command records the removal of a host, or the zero Cause.
-func (fb *factBuilder) removalCause(host string) Cause {
+// hostRemovalCause returns the fact in which this command records the removal of a host, or the zero Cause.
+func (fb *factBuilder) hostRemovalCause(host string) Cause {
 	for _, f := range fb.tx.facts {
 		if f.Removed != nil && f.Removed.Name == host {
 			return Cause{Fact: f.Ref}
@@ -52,9 +52,9 @@ func (fb *factBuilder) removalCause(host string) Cause {
 	return Cause{}
 }
 
-// departureCause returns the recorded cause for a copy leaving its host, and the chain of
+// causeOfLeavingHost returns the recorded cause for a copy leaving its host, and the chain of
 // rules behind it.
-func departureCause(s *State, p Placement) (Cause, string) {
+func causeOfLeavingHost(s *State, p Placement) (Cause, string) {
 	if p.Evicted != "" {
 		return Cause{Event: p.EvictedBy}, p.EvictedChain
 	}
@@ -91,9 +91,9 @@ func (fb *factBuilder) linkCauses() {
 			continue
 		}
 		if p.Cause = placed[key]; p.Leaving != "" {
-			p.Cause, _ = departureCause(fb.state, p)
+			p.Cause, _ = causeOfLeavingHost(fb.state, p)
 		} else if p.Cause == (Cause{}) {
-			p.Cause = fb.appCause(key.App)
+			p.Cause = fb.causeOfAppChange(key.App)
 		}
 		fb.tx.storeLeaderOnlyFields(p)
 	}

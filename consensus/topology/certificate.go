@@ -36,15 +36,15 @@ func OwnSecret(name string) bool { return strings.Contains(name, "/") }
 // clock.
 type Certificate struct {
 	Name     string `json:"name"`
-	Modified uint64 `json:"modified"` // index of the last change by a PutCertificates
+	Modified uint64 `json:"modified"` // log index of the last PutCertificates command that changed the record
 
 	// Pair refers to the secret with the served certificate chain and key: the PairSecret, or a validated version of a
 	// user's secret. It is zero until there is a certificate.
 	Pair   SecretRef `json:"pair,omitzero"`
-	Issuer string    `json:"issuer,omitempty"` // the source of Pair
+	Issuer string    `json:"issuer,omitempty"` // who issued or supplied the certificate
 	From   int64     `json:"from,omitempty"`
 	Until  int64     `json:"until,omitempty"`
-	Renew  int64     `json:"renew,omitempty"` // when Pair is to be replaced; 0: at once
+	Renew  int64     `json:"renew,omitempty"` // when the certificate is due for renewal; 0 means at once
 
 	Failure CertificateFailure `json:"failure,omitzero"`
 	// Forget is the time after which the record may be deleted. It is set while no TLS route has the name. The first
@@ -58,7 +58,7 @@ func (c Certificate) isServed() bool { return c.Forget == 0 && c.Pair.ID != "" }
 type CertificateFailure struct {
 	Why         string `json:"why"`
 	Since       int64  `json:"since"`                 // time of the first failure
-	Count       int    `json:"count"`                 // the attempts with these Settings
+	Count       int    `json:"count"`                 // number of failed attempts since Settings last changed
 	Validations int    `json:"validations,omitempty"` // validations that failed at the CA in these attempts
 	Retry       int64  `json:"retry"`                 // earliest time of the next attempt, unless Settings change
 	Settings    string `json:"settings"`              // a digest of all settings that an attempt depends on
@@ -113,8 +113,8 @@ func loadCertificates(saved *Certificates) certificateSet {
 	return x
 }
 
-// servedByName returns the secrets of the served certificates by DNS name, or nil if there are none.
-func (set certificateSet) servedByName() (pairs map[string]SecretRef) {
+// servedSecretsByDNSName returns the secrets of the served certificates by DNS name, or nil if there are none.
+func (set certificateSet) servedSecretsByDNSName() (pairs map[string]SecretRef) {
 	for c := range radix.Values(set.tree) {
 		if c.isServed() {
 			if pairs == nil {
@@ -134,8 +134,8 @@ func (im image) checkCertificates(s *State) error {
 	return nil
 }
 
-// addRouteSecretUses adds to uses the users' secrets that routes name as their certificates: both the current version
-// of each and the version that is still served.
+// addRouteSecretUses records in the map uses which user-supplied secrets serve as certificates of routes. It records both
+// the current version of each secret and the version that is still served.
 func addRouteSecretUses(s *State, uses map[string][]SecretUse) {
 	for _, r := range s.routes {
 		if x, ok := s.secrets.Get(r.Secret()); ok {

@@ -17,8 +17,8 @@ type PutCertificates struct {
 	List      []PutCertificate   `json:"list,omitempty"`
 	Account   *PutCertificateKey `json:"account,omitempty"`
 	Authority *PutCertificateKey `json:"authority,omitempty"`
-	// Rollout gives apps a kept version of a PairSecret; see NextPairRollout. If it is set, the other fields are
-	// ignored.
+	// Rollout switches apps to an already stored version of a certificate's secret; see NextPairRollout. If it is set, the
+	// other fields are ignored.
 	Rollout *PutSecret `json:"rollout,omitempty"`
 }
 
@@ -35,7 +35,7 @@ type PutCertificate struct {
 type PutCertificateKey struct {
 	Expect SecretRef    `json:"expect,omitzero"` // the CertificateKey.Secret that the writer saw
 	Public string       `json:"public,omitempty"`
-	Value  *SecretValue `json:"value,omitempty"` // the next version; nil: the key stays
+	Value  *SecretValue `json:"value,omitempty"` // the new private key, as the secret's next version; nil keeps the current key
 }
 
 // NewRenewal returns the command that makes the certificates of names due for renewal at once. Empty names means all
@@ -109,7 +109,7 @@ func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 		ed.save(next)
 		if next.Pair != old.Pair {
 			ingressChanged = true
-			ed.markWaitingHostsChanged(next)
+			ed.markHostsAwaitingCert(next)
 			ed.tx.addFact(Fact{Certificate: &CertificateFact{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
 		}
 		if f := next.Failure; f.Why != "" && f.Why != old.Failure.Why {
@@ -213,9 +213,9 @@ func (ed *certificateEditor) deleteUnusedCertSecrets() {
 	}
 }
 
-// markWaitingHostsChanged marks as changed the assignments of the hosts whose copies were placed before this
+// markHostsAwaitingCert marks as changed the assignments of the hosts whose copies were placed before this
 // certificate was issued.
-func (ed *certificateEditor) markWaitingHostsChanged(c Certificate) {
+func (ed *certificateEditor) markHostsAwaitingCert(c Certificate) {
 	for _, r := range RoutesNamed(ed.state, c.Name) {
 		a, _ := ed.state.App(r.App)
 		if version, ok := BoundSecret(a.Spec, PairSecret(c.Name)); ok && version == c.Pair.Version {

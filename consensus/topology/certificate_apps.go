@@ -47,7 +47,7 @@ func declaredCertificates(spec intent.App) (names []string) {
 // "".
 func LackedCertificate(s *State, spec intent.App) string {
 	for _, name := range declaredCertificates(spec) {
-		if version, _ := BoundSecret(spec, PairSecret(name)); !s.secrets.isLive(PairSecret(name), version) {
+		if version, _ := BoundSecret(spec, PairSecret(name)); !s.secrets.isCurrentOrInUse(PairSecret(name), version) {
 			return name
 		}
 	}
@@ -68,8 +68,8 @@ func checkCertificatesHaveRoutes(verb string, spec intent.App) *Rejected {
 	return nil
 }
 
-// NextPairRollout returns the command that gives one app the renewed certificate of its route, or nil if no app is due.
-// now is in Unix seconds.
+// NextPairRollout returns the command that gives one app the renewed certificate and key of its route, or nil if no app is
+// due. now is in Unix seconds.
 func NextPairRollout(s *State, now int64) *PutSecret {
 	for _, r := range s.routes {
 		e, _ := s.apps.Get([]byte(r.App))
@@ -79,7 +79,7 @@ func NextPairRollout(s *State, now int64) *PutSecret {
 			continue
 		}
 		put := PutSecret{Name: c.Pair.Name, Value: SecretValue{Version: c.Pair.Version}, Expect: map[string]uint64{r.App: e.Modified}}
-		if version := s.VersionOf(put.withNewValue(e.Spec)); !s.secrets.isLive(put.Name, has) || e.canRollOutRenewedCert(version, now) {
+		if version := s.VersionOf(put.withNewValue(e.Spec)); !s.secrets.isCurrentOrInUse(put.Name, has) || e.canRollOutRenewedCert(version, now) {
 			put.Apps = map[string]string{r.App: version}
 			return &put
 		}
@@ -87,9 +87,9 @@ func NextPairRollout(s *State, now int64) *PutSecret {
 	return nil
 }
 
-// canRollOutRenewedCert reports whether the rollout of a version with a renewed certificate may begin now. It may not
-// while a failed trial is held, because only a user may resume that. It also waits for renewalDelay after the start of
-// an unfinished rollout, or of its own rolled-back attempt.
+// canRollOutRenewedCert reports whether the rollout of a version with a renewed certificate may begin now. It may not while
+// the rollout of an unproved version is held, because only a user may resume that. It must also wait for renewalDelay after
+// the start of an unfinished rollout, or of an attempt at the same version that was rolled back.
 func (a App) canRollOutRenewedCert(version string, now int64) bool {
 	if a.OnTrial() && a.Rollout.Outcome == OutcomeHeld {
 		return false

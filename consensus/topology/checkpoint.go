@@ -13,8 +13,8 @@ type Checkpoint struct {
 	Serial uint64 `json:"serial"`
 	// Nonce is random. It distinguishes two checkpoints with the same Serial, which a restored host can produce.
 	Nonce   uint32 `json:"nonce"`
-	Filled  DirSet `json:"filled,omitempty"`  // volumes that hold files, or should
-	Missing DirSet `json:"missing,omitempty"` // those of Filled that are gone
+	Filled  DirSet `json:"filled,omitempty"`  // volumes that hold files, or held files that have gone missing
+	Missing DirSet `json:"missing,omitempty"` // the volumes in Filled whose files are gone
 	Bytes   int64  `json:"bytes,omitempty"`
 	Written int64  `json:"written,omitempty"` // Unix milliseconds of the last write, by the host's clock
 	Loss    Loss   `json:"loss,omitzero"`
@@ -42,7 +42,7 @@ func (s DirSet) With(dir string) DirSet { return DirSet(strings.TrimSpace(string
 // CopyCheckpoint is a Checkpoint together with the copy and the id of the data that it describes.
 type CopyCheckpoint struct {
 	Copy       CopyKey    `json:"copy"`
-	Data       uint64     `json:"data"` // Data.ID
+	Data       uint64     `json:"data"` // ID of the data that the checkpoint describes
 	Checkpoint Checkpoint `json:"checkpoint"`
 }
 
@@ -55,8 +55,8 @@ type RecordData struct {
 // maxCheckpointText bounds the strings of a checkpoint together, in bytes.
 const maxCheckpointText = 4 << 10
 
-// Advances returns the home of the copy, and reports whether c is a valid checkpoint of the home's data and newer than
-// the stored one.
+// Advances reports whether c is valid, describes the copy's current data, and is newer than the stored checkpoint. It also
+// returns the copy's Home record.
 func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 	app, ok := s.apps.Get([]byte(c.Copy.App))
 	if cp := c.Checkpoint; !ok || len(cp.Filled)+len(cp.Missing)+len(cp.Loss.Why) > maxCheckpointText {
@@ -66,7 +66,7 @@ func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 	return h, ok && h.Data.ID == c.Data && h.Checkpoint.Serial < c.Checkpoint.Serial
 }
 
-func (ed *homeEditor) recordCheckpointsAndLineages(c RecordData) {
+func (ed *dataLocationEditor) recordCheckpointsAndLineages(c RecordData) {
 	ed.recordLineages(c.Lineages)
 	for _, one := range c.Checkpoints {
 		h, ok := one.Advances(ed.state)

@@ -123,27 +123,27 @@ type PutIntents struct {
 	Refers bool `json:"refers,omitempty"`
 	// Each flag below marks a syntax that earlier releases cannot parse. A command with the flag requires the log level that
 	// introduced the syntax.
-	Literal bool `json:"literal,omitempty"` // intent.LiteralOpen
-	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
-	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
-	Bodies  bool `json:"bodies,omitempty"`  // see intent.Reflex.HasBody
-	Wide    bool `json:"wide,omitempty"`    // see intent.App.WideForms
-	Units   bool `json:"units,omitempty"`   // see intent.Reflex.NamesUnit
-	// Conditions is set if a reflex has a size or failed requests in its condition.
+	Literal bool `json:"literal,omitempty"` // the escape sequence intent.LiteralOpen is used
+	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.Extended
+	Labels  bool `json:"labels,omitempty"`  // an expression looks up a label by index; see expr.IndexesLabels
+	Bodies  bool `json:"bodies,omitempty"`  // an action of a reflex has a request body; see intent.Reflex.HasBody
+	Wide    bool `json:"wide,omitempty"`    // an app has variables, secrets or a stop signal that older releases refuse
+	Units   bool `json:"units,omitempty"`   // a reflex names a systemd unit; see intent.Reflex.NamesUnit
+	// Conditions is set if the condition of a reflex contains a size, or refers to failed requests.
 	Conditions bool `json:"conditions,omitempty"`
-	Cordons    bool `json:"cordons,omitempty"` // see intent.Reflex.Cordons
+	Cordons    bool `json:"cordons,omitempty"` // a reflex uses the cordon action; see intent.Reflex.Cordons
 
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
-	Live *LiveStep `json:"live,omitempty"` // set if the live program of Set, not a user, makes this change
+	Live *LiveStep `json:"live,omitempty"` // set if a live program makes this change to its set of apps; nil if a user does
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.
 type DeleteApp struct {
 	Name string `json:"name"`
-	// DecidedAt is the revision at which the leader found a finished job expired; 0: a user
-	// deletes the app. The command is rejected if the app was changed or restarted since.
+	// DecidedAt is the revision at which the leader decided to delete an expired job. The command is rejected if the app was
+	// changed or restarted since. It is 0 if a user deletes the app.
 	DecidedAt uint64 `json:"decided_at,omitempty"`
 }
 
@@ -177,7 +177,7 @@ type RemoveHost struct {
 	ID       string   `json:"id"`
 	Drained  bool     `json:"drained,omitempty"`  // reject unless the host is still drained
 	Left     bool     `json:"left,omitempty"`     // the host left by itself and is responsible for its own files
-	Unproved []string `json:"unproved,omitempty"` // goes into the Revocation
+	Unproved []string `json:"unproved,omitempty"` // cleanup that could not be verified on the host; stored in the Revocation
 }
 
 // SetDrain sets a host's drain state. Users set DrainDraining and DrainNone; the planner sets DrainDrained once the
@@ -224,13 +224,13 @@ type Place struct {
 	Expect uint64      `json:"expect,omitempty"`
 	Put    []Placement `json:"put,omitempty"`
 	Remove []CopyKey   `json:"remove,omitempty"`
-	Grant  []Grant     `json:"grant,omitempty"` // leases of singletons that Put begins
+	Grant  []Grant     `json:"grant,omitempty"` // new leases for the singleton copies in Put
 	// Unfit lists the hosts on which the replacement copies in Remove failed. Returned lists the entries of
 	// State.Rebalanced that no longer count against the rebalance budget.
 	Unfit    []UnfitHost `json:"unfit,omitempty"`
 	Returned []uint64    `json:"returned,omitempty"`
-	// Repaid lists the loans whose budget tokens are free again; see Lend. It is set when Put moves failing copies off
-	// a host.
+	// Repaid lists the loans whose budget tokens are free again, like Lend.Returned. It is set when the command moves
+	// failing copies off a host.
 	Repaid []uint64 `json:"repaid,omitempty"`
 	// Rehomed lists the copies in Put that start on a host other than the one that had their data.
 	Rehomed []Rehomed `json:"rehomed,omitempty"`
@@ -243,8 +243,8 @@ type Place struct {
 type SetRollout struct {
 	App     string  `json:"app"`
 	Rollout Rollout `json:"rollout"`
-	// Flip swaps the surge and the regular copies, so that the new set takes over. The version
-	// becomes stable.
+	// Flip swaps the surge and the regular copies, so that the copies of the new version take over. The version becomes
+	// stable.
 	Flip bool `json:"flip,omitempty"`
 	// Revert abandons the version, for Rollout.Reason, and returns the app to its stable version.
 	Revert bool `json:"revert,omitempty"`
@@ -258,7 +258,8 @@ type SetRollout struct {
 type Rollback struct {
 	App string `json:"app"`
 	To  string `json:"to,omitempty"`
-	// As is the name of the resulting version if To uses secret values that are retired or deleted. Proposal sets it.
+	// As is set by Proposal if the target version uses secret values that are retired or deleted. The rollback then creates
+	// a new version, and As is its name.
 	As string `json:"as,omitempty"`
 	At int64  `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
 }

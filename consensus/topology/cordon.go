@@ -29,11 +29,12 @@ func (c Cordon) Describe() string {
 	case CordonReturning:
 		return "it has just recovered"
 	}
-	return "its agent finds it unfit" // a cause of a later release
+	return "its agent finds it unfit" // a cause that only a later release knows
 }
 
-// CordonsApply reports whether the mesh honours cordons while impaired of its hosts are cordoned or unhealthy. The
-// limit is that of the failure gate (S9): beyond it, the remaining hosts could not take over the work.
+// CordonsApply reports whether the mesh still honours cordons. hosts is the number of all hosts, and impaired the number of
+// cordoned or unhealthy ones. The limit is that of the failure gate (S9): beyond it, the remaining hosts could not take over
+// the work.
 func CordonsApply(hosts, impaired int) bool {
 	return impaired < hosts && impaired*10 <= max(10, hosts*3)
 }
@@ -74,5 +75,5 @@ func (ed *settingsEditor) setSelfCordon(c SetSelfCordon) *Rejected {
 // MissedHost is a host that another one cannot connect to.
 type MissedHost struct {
 	Host string
-	Link bool // through the link of own networks; else at the host's address
+	Link bool // true if the tunnel between the hosts fails; false if the host's own address does
 }

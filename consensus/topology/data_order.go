@@ -12,9 +12,9 @@ import (
 // saved database is never newer than the saved files. Backups therefore save the apps of a set in a fixed order,
 // databases first.
 
-// DataRanks returns the rank of each app in the order in which a set's data is saved, lowest first. An app ranks after
-// the apps that it depends on; only those for which counts returns true are considered. An app with a shared volume
-// ranks after others of the same depth, and an app with backup.files after all others, because neither is a database.
+// DataRanks returns the rank of each app in the order in which their data is saved, lowest first. An app ranks after its
+// dependencies; only apps that pass the filter counts add to a rank. An app with a shared volume ranks after others of the
+// same depth, and an app with backup.files after all others, because neither is a database.
 func DataRanks(apps []intent.App, counts func(intent.App) bool) map[string]int {
 	byName := map[string]intent.App{}
 	for _, a := range apps {
@@ -40,7 +40,8 @@ func DataRanks(apps []intent.App, counts func(intent.App) bool) map[string]int {
 	return ranks
 }
 
-// collectDependencies adds to reached the app a, and every app of byName that a depends on directly or indirectly.
+// collectDependencies marks a and all its direct and indirect dependencies in the map reached. It ignores dependencies that
+// are not in byName.
 func collectDependencies(a intent.App, byName map[string]intent.App, reached map[string]bool) {
 	reached[a.Name] = true
 	needs := slices.Clone(a.After)
@@ -54,8 +55,8 @@ func collectDependencies(a intent.App, byName map[string]intent.App, reached map
 	}
 }
 
-// DataPlace is an app's position among the apps whose data must fit together. Their mirrors have joint rounds, and their
-// backups are made in the order of Rank, beginning with 0.
+// DataPlace is an app's position among the apps whose saved data must be consistent with each other. Their mirrors are
+// updated together, and their backups are made in the order of Rank, beginning with 0.
 type DataPlace struct {
 	Set  string `json:"set,omitempty"`
 	Rank int    `json:"rank,omitempty"`
@@ -65,9 +66,9 @@ type DataPlace struct {
 // larger set is unlikely to be one application.
 const maxOrderedSet = 64
 
-// dataSaveOrderOf returns an app's position in the save order, among the apps of its set that have a mirror or a backup. It
-// returns zero if those apps are no Compose project, and need no order.
-func (s *State) dataSaveOrderOf(app App) DataPlace {
+// backupOrderPositionOf returns an app's position in the save order, among the apps of its set that have a mirror or a backup. It
+// returns zero if those apps all have the same rank and are not a Compose project.
+func (s *State) backupOrderPositionOf(app App) DataPlace {
 	if app.Set == "" {
 		return DataPlace{}
 	}

@@ -31,7 +31,7 @@ func (e *UnknownCommandError) Error() string {
 // kindRestore is the wire name of Command.Restore.
 const kindRestore = "restore"
 
-// envelopeVersion is raised when the meaning of an existing kind changes.
+// envelopeVersion is raised when the meaning of an existing kind of command changes.
 const envelopeVersion = 1
 
 // envelope is the encoded form of a command in the Raft log. Ignorable marks a kind that does not change the state, so
@@ -56,12 +56,14 @@ type codec struct {
 // commandCodec encodes and decodes log entries. It is never modified.
 var commandCodec = newCodec(1 << 16)
 
-func newCodec(maxElements int) codec { return codecWith(maxElements, cbor.ExtraDecErrorUnknownField) }
+func newCodec(maxElements int) codec {
+	return newCodecWithStrictness(maxElements, cbor.ExtraDecErrorUnknownField)
+}
 
-func codecWith(maxElements int, refused cbor.ExtraDecErrorCond) codec {
+func newCodecWithStrictness(maxElements int, refused cbor.ExtraDecErrorCond) codec {
 	enc, err := cbor.CoreDetEncOptions().EncMode()
 	if err != nil {
-		panic(err) // constant options
+		panic(err) // cannot happen, because the options are constant
 	}
 
 	dec, err := cbor.DecOptions{
@@ -74,7 +76,7 @@ func codecWith(maxElements int, refused cbor.ExtraDecErrorCond) codec {
 		ExtraReturnErrors: refused,
 	}.DecMode()
 	if err != nil {
-		panic(err) // constant options
+		panic(err) // cannot happen, because the options are constant
 	}
 	return codec{enc, dec}
 }

@@ -16,7 +16,7 @@ type Evict struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-func (ed *actionEditor) evictCopies(c Evict) *Rejected {
+func (ed *actionBudgetEditor) evictCopies(c Evict) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("evict", c.App)
@@ -62,7 +62,7 @@ func (p Placement) isEvictable() bool {
 	return !p.Surge && !p.Stopped && p.Leaving == "" && p.Evicted == ""
 }
 
-// Evictable lists the copies that an Evict would move.
+// Evictable lists the copies that an Evict command would move off the host.
 func (s *State) Evictable(app string, n *int, host string) (out []CopyKey) {
 	for p := range entriesOfAppOrHost(s.copiesByHost, host) {
 		if p.App == app && (n == nil || p.N == *n) && p.isEvictable() {

@@ -33,7 +33,7 @@ var (
 func SameStored[T any](a, b T) bool { return sameEncoding(a, b) }
 
 func FitsLevel(v any, level uint) error {
-	return ThisRelease().fieldsAboveLevel(level).checkUnset(reflect.ValueOf(v), level)
+	return ThisRelease().fieldsAboveLevel(level).rejectUsedFeatures(reflect.ValueOf(v), level)
 }
 
 func (im image) State() (*State, error)  { return im.buildState() }
@@ -41,9 +41,9 @@ func (im image) Write(w io.Writer) error { return stateFormat.write(w, im) }
 
 func (p ServicePort) Collides(o ServicePort) bool { return p.collidesWith(o) }
 
-func (s *State) Image() Image                      { return s.toImage() }
+func (s *State) Image() Image                      { return s.toSerializedForm() }
 func (s *State) Lent() int                         { return s.loans.tokensInUse() }
-func (s *State) AdmittingKey(digest string) string { return s.keyring.admittingKey(digest) }
+func (s *State) AdmittingKey(digest string) string { return s.keyring.trustedKeyThatSignedAll(digest) }
 func (s *State) Remembered() (byID, byIndex int)   { return s.requests.Len(), s.requestIDsByIndex.Len() }
 func (s *State) AddToken(t PutToken)               { s.tokens = insert(s.tokens, t.ID, t) }
 func (s *State) SetNamedImages(list []NamedImage)  { s.images.Named = list }

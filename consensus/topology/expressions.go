@@ -34,8 +34,8 @@ func newAppEntry(a App, old *AppEntry) *AppEntry {
 
 func (e *AppEntry) ensureCompiled() *compiledRules {
 	e.rules.once.Do(func() {
-		e.rules.require = compileAll(e.Spec.Place.Require)
-		e.rules.prefer = compileAll(e.Spec.Place.Prefer)
+		e.rules.require = compilePlacementRules(e.Spec.Place.Require)
+		e.rules.prefer = compilePlacementRules(e.Spec.Place.Prefer)
 		if e.Spec.Schedule != "" {
 			e.rules.schedule, _ = cron.Parse(e.Spec.Schedule) // apply rejects an invalid schedule
 		}
@@ -43,7 +43,7 @@ func (e *AppEntry) ensureCompiled() *compiledRules {
 	return e.rules
 }
 
-func compileAll(sources []string) []placementRule {
+func compilePlacementRules(sources []string) []placementRule {
 	list := make([]placementRule, len(sources))
 	for i, src := range sources {
 		compiled, err := expr.CompilePlacement(src)

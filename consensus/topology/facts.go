@@ -8,13 +8,13 @@ const (
 
 	SettingReflexStage  = "reflex_stage"
 	SettingServiceRange = "service_range"
-	SettingGossipKey    = "gossip_key" // To names a phase and the number of a key, never the key
+	SettingGossipKey    = "gossip_key" // a change of this setting records the rotation phase and key number, never the key
 	SettingSelfCordon   = "self_cordon"
 	SettingImageRoot    = "image_root"
-	SettingImage        = "image"  // the digest that a name stands for
+	SettingImage        = "image"  // the digest that an image name refers to
 	SettingSecret       = "secret" // the current version of a secret
-	SettingEra          = "era"    // changes in a recovery of the quorum
-	SettingLive         = "live"   // To names a live program, and whether it was applied, paused, resumed or deleted
+	SettingEra          = "era"    // the mesh's era, which rises when a lost quorum is recovered
+	SettingLive         = "live"   // records that a live program was applied, paused, resumed or deleted
 
 	SettingAuthority = "authority" // a digest of the root certificate of the mesh's CA
 
@@ -31,7 +31,7 @@ const (
 	// maxOutbox is the maximum number of unpublished facts; beyond it the oldest are dropped. Facts pile up only while
 	// the leader cannot write to its disk.
 	maxOutbox = 5000
-	maxBy     = 256 // bytes of Command.By
+	maxBy     = 256 // maximum length of a requester's name, in bytes
 )
 
 // Fact is a decision that is published as an event. It stays in the outbox until a leader has
@@ -61,12 +61,12 @@ type Fact struct {
 
 // StageChange records one step in the staged rollout of a reflex.
 type StageChange struct {
-	Rule   string   `json:"rule"` // as RuleKey names it
+	Rule   string   `json:"rule"` // the reflex's name, in the format of RuleKey
 	Reach  Reach    `json:"reach,omitempty"`
 	Hosts  []string `json:"hosts,omitempty"`
 	Zone   string   `json:"zone,omitempty"`
 	Why    string   `json:"why,omitempty"`
-	Former bool     `json:"former,omitempty"` // an earlier version is in force instead
+	Former bool     `json:"former,omitempty"` // whether an earlier version of the reflex is in force instead
 }
 
 // SettingChange is a change of a mesh setting, with values as users write them. From is empty

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxDiffers = 64  // changed fields recorded per intent
-	maxPath    = 256 // bytes of a field name
+	maxDiffers = 64  // maximum number of changed fields recorded for one declaration
+	maxPath    = 256 // maximum length of a changed field's path, in bytes
 )
 
 // Differs lists the changed fields of each intent, by kind and name. It is used only in
@@ -43,12 +43,12 @@ const (
 // IntentFact records that an intent was declared, changed or removed, or that an app was stopped, started, restarted,
 // rolled back or moved.
 type IntentFact struct {
-	Op     string   `json:"op"`   // of intent.Change, or one of the Op… names
-	Kind   string   `json:"kind"` // of intent.Change
+	Op     string   `json:"op"`   // the operation: add, change or remove as in intent.Change, or an Op… constant
+	Kind   string   `json:"kind"` // kind of declaration, such as intent.ChangeApp
 	Name   string   `json:"name"`
 	Fields []string `json:"fields,omitempty"` // the changed fields
 	N      *int     `json:"n,omitempty"`      // set if the request is for one copy
-	Reason string   `json:"reason,omitempty"` // of a live program; see LiveChange.String
+	Reason string   `json:"reason,omitempty"` // why a live program made the change; see LiveChange.String
 }
 
 // Values of HostFact.What.
@@ -64,8 +64,8 @@ const (
 type HostFact struct {
 	Name   string `json:"name"`
 	What   string `json:"what"`             // one of the Host… names
-	Copies int    `json:"copies,omitempty"` // that are placed there
-	ID     string `json:"id,omitempty"`     // of a host that joined
+	Copies int    `json:"copies,omitempty"` // number of copies on the host when its drain began
+	ID     string `json:"id,omitempty"`     // the host's id; set only when it joins
 }
 
 // CopyFact records that a copy was placed on a host, removed from one, or moved between two.
@@ -77,8 +77,8 @@ type CopyFact struct {
 	Version string         `json:"version,omitempty"`
 	Ports   map[string]int `json:"ports,omitempty"`
 	Why     string         `json:"why,omitempty"`    // the planner's reason; empty if the other fields explain the change
-	As      *CopyKey       `json:"as,omitempty"`     // as Move.As
-	Relief  *Relief        `json:"relief,omitempty"` // as Placement.Relief, and Surge
+	As      *CopyKey       `json:"as,omitempty"`     // the copy's new name, if a replacement has taken over
+	Relief  *Relief        `json:"relief,omitempty"` // set if the copy is the replacement of another copy
 	Surge   bool           `json:"surge,omitempty"`
 	Run     bool           `json:"run,omitempty"` // the copy is a job's run; Due is set if it is scheduled
 	Due     int64          `json:"due,omitempty"`
@@ -112,7 +112,7 @@ type RolloutFact struct {
 	App     string `json:"app"`
 	What    string `json:"what"` // one of the Rollout… names
 	Version string `json:"version"`
-	Other   string `json:"other,omitempty"` // started: the previous version; rolledback: the restored version
+	Other   string `json:"other,omitempty"` // the previous version when a rollout starts; the restored one after a rollback
 	Phase   Phase  `json:"phase,omitempty"`
 	Why     string `json:"why,omitempty"`
 	Updated int    `json:"updated,omitempty"` // copies that have the version
@@ -125,7 +125,7 @@ type RunFact struct {
 	Of      uint64     `json:"of,omitempty"`
 	Outcome RunOutcome `json:"outcome,omitempty"`
 	Why     string     `json:"why,omitempty"`
-	Again   bool       `json:"again,omitempty"` // another run begins with it
+	Again   bool       `json:"again,omitempty"` // whether the next run begins as this one ends
 	Passed  string     `json:"passed,omitempty"`
 	Overlap bool       `json:"overlap,omitempty"`
 }
@@ -141,15 +141,15 @@ type factBuilder struct {
 func (fb *factBuilder) recordFacts(c Command) {
 	switch {
 	case c.PutIntents != nil:
-		fb.recordIntents(c.PutIntents.Differs, c.PutIntents.Live.changeDescriptions())
+		fb.recordDeclarationChanges(c.PutIntents.Differs, c.PutIntents.Live.changeDescriptions())
 	case c.Restore != nil:
-		fb.recordIntents(c.Restore.Differs, nil)
+		fb.recordDeclarationChanges(c.Restore.Differs, nil)
 	case c.PutSecret != nil:
-		fb.recordIntents(c.PutSecret.changedFields(), nil)
+		fb.recordDeclarationChanges(c.PutSecret.changedFields(), nil)
 	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
-		fb.recordIntents(c.PutCertificates.Rollout.changedFields(), nil)
+		fb.recordDeclarationChanges(c.PutCertificates.Rollout.changedFields(), nil)
 	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil || c.DeleteHostBlock != nil:
-		fb.recordIntents(nil, nil)
+		fb.recordDeclarationChanges(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
 		fb.recordAppOperation(OpStop, c.SetRunning.App, c.SetRunning.N)
 	case c.SetRunning != nil:
@@ -169,40 +169,40 @@ func (fb *factBuilder) recordFacts(c Command) {
 	case c.RecordRuns != nil:
 		fb.recordRuns(c.RecordRuns.Runs)
 	}
-	fb.recordCopies(c)
+	fb.recordPlacementChanges(c)
 }
 
 func (fb *factBuilder) recordAppOperation(op, app string, copyNumber *int) {
 	fb.tx.addFact(Fact{Intent: &IntentFact{Op: op, Kind: intent.ChangeApp, Name: app, N: copyNumber}})
 }
 
-// intentStamp identifies an intent of any kind, with the index of its last change.
-type intentStamp struct {
+// declarationVersion identifies an intent of any kind, with the index of its last change.
+type declarationVersion struct {
 	kind, name string
 	modified   uint64
 }
 
-func allIntentStamps(s *State) []intentStamp {
-	list := make([]intentStamp, 0, s.apps.Len()+s.reflexes.Len()+s.senses.Len())
+func allDeclarationVersions(s *State) []declarationVersion {
+	list := make([]declarationVersion, 0, s.apps.Len()+s.reflexes.Len()+s.senses.Len())
 	for e := range radix.Values(s.apps) {
-		list = append(list, intentStamp{intent.ChangeApp, e.Spec.Name, e.Modified})
+		list = append(list, declarationVersion{intent.ChangeApp, e.Spec.Name, e.Modified})
 	}
 	for _, k := range declarationKinds[1:] {
 		for _, d := range k.all(s) {
-			list = append(list, intentStamp{d.kind, d.name, d.modified})
+			list = append(list, declarationVersion{d.kind, d.name, d.modified})
 		}
 	}
 	return list
 }
 
-func (fb *factBuilder) recordIntents(differs Differs, reasons map[string]string) {
-	had := map[intentStamp]bool{}
-	for _, n := range allIntentStamps(fb.before) {
+func (fb *factBuilder) recordDeclarationChanges(differs Differs, reasons map[string]string) {
+	had := map[declarationVersion]bool{}
+	for _, n := range allDeclarationVersions(fb.before) {
 		n.modified = 0
 		had[n] = true
 	}
 
-	for _, n := range allIntentStamps(fb.state) {
+	for _, n := range allDeclarationVersions(fb.state) {
 		op, modified := intent.OpAdd, n.modified
 		n.modified = 0
 		if had[n] {
@@ -215,16 +215,16 @@ func (fb *factBuilder) recordIntents(differs Differs, reasons map[string]string)
 		fb.tx.addFact(Fact{Intent: &IntentFact{Op: op, Kind: n.kind, Name: n.name, Fields: fields[:min(len(fields), maxDiffers)], Reason: reasons[KeyOf(n.kind, n.name)]}})
 	}
 
-	// The intents left in had no longer exist.
-	for _, n := range slices.SortedFunc(maps.Keys(had), func(a, b intentStamp) int {
+	// The entries that remain in the map are the declarations that the command removed.
+	for _, n := range slices.SortedFunc(maps.Keys(had), func(a, b declarationVersion) int {
 		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name))
 	}) {
 		fb.tx.addFact(Fact{Intent: &IntentFact{Op: intent.OpRemove, Kind: n.kind, Name: n.name, Reason: reasons[KeyOf(n.kind, n.name)]}})
 	}
 }
 
-// recordDrain adds a fact when a host starts draining, becomes drained, or is undrained. The last of these is recorded
-// only from AccessLevel on.
+// recordDrain adds a fact when a host starts draining, becomes drained, or is undrained. Undraining is recorded only from
+// feature level AccessLevel on.
 func (fb *factBuilder) recordDrain(c SetDrain) {
 	name := c.Host
 	was, _ := fb.before.Host(name)
@@ -242,8 +242,8 @@ func (fb *factBuilder) recordDrain(c SetDrain) {
 	fb.tx.addFact(Fact{Host: &HostFact{Name: name, What: HostDraining, Copies: len(fb.before.PlacementsOn(name))}, Chain: now.DrainChain, Cause: Cause{Event: c.Cause}})
 }
 
-// recordCopies records the copies that changed host, and the progress of rollouts.
-func (fb *factBuilder) recordCopies(c Command) {
+// recordPlacementChanges records the copies that changed host, and the progress of rollouts.
+func (fb *factBuilder) recordPlacementChanges(c Command) {
 	moveOf := map[CopyKey]*Move{}
 	for i := range c.moves() {
 		moveOf[c.Place.Moves[i].Copy] = &c.Place.Moves[i]
@@ -251,7 +251,7 @@ func (fb *factBuilder) recordCopies(c Command) {
 
 	rolled := map[string]bool{}
 	for _, key := range slices.SortedFunc(maps.Keys(fb.tx.changedCopies), CompareKeys) {
-		if fact, ok := fb.copyFact(key, moveOf[key]); ok {
+		if fact, ok := fb.placementChangeFact(key, moveOf[key]); ok {
 			fb.tx.addFact(fact)
 		}
 		old, had := fb.before.Placement(key)
@@ -263,12 +263,12 @@ func (fb *factBuilder) recordCopies(c Command) {
 
 	for _, name := range slices.Sorted(maps.Keys(rolled)) {
 		app, _ := fb.state.App(name)
-		fb.tx.addFact(Fact{Rollout: fb.rolloutProgressFact(app, RolloutStepped), Cause: fb.appCause(name)})
+		fb.tx.addFact(Fact{Rollout: fb.rolloutProgressFact(app, RolloutStepped), Cause: fb.causeOfAppChange(name)})
 	}
 }
 
-// copyFact returns the fact for a changed placement, if the change has one.
-func (fb *factBuilder) copyFact(key CopyKey, move *Move) (Fact, bool) {
+// placementChangeFact returns the fact for a changed placement, if the change has one.
+func (fb *factBuilder) placementChangeFact(key CopyKey, move *Move) (Fact, bool) {
 	old, had := fb.before.Placement(key)
 	now, has := fb.state.Placement(key)
 
@@ -298,14 +298,14 @@ func (fb *factBuilder) copyFact(key CopyKey, move *Move) (Fact, bool) {
 	}
 
 	// Choose the most specific cause that is known.
-	cause, chain := departureCause(fb.before, left)
+	cause, chain := causeOfLeavingHost(fb.before, left)
 	switch {
 	case move != nil && move.Cause != "":
 		cause = Cause{Event: move.Cause}
 	case fact.Gone == GoneHost:
-		cause = fb.removalCause(old.Host)
+		cause = fb.hostRemovalCause(old.Host)
 	case fact.Gone == GoneApp || fact.Why == "" && fact.Relief == nil:
-		cause = fb.appCause(key.App)
+		cause = fb.causeOfAppChange(key.App)
 	}
 	return Fact{Copy: &fact, Chain: chain, Cause: cause}, true
 }
@@ -320,7 +320,7 @@ func (fb *factBuilder) describeRemovedCopy(fact *CopyFact, old Placement, move *
 	fact.To, fact.Why, fact.Relief, fact.Surge = "", old.Leaving, old.Relief, old.Surge
 	if _, ok := fb.state.apps.Get([]byte(old.App)); !ok {
 		fact.Gone = GoneApp
-	} else if fb.removalCause(old.Host) != (Cause{}) {
+	} else if fb.hostRemovalCause(old.Host) != (Cause{}) {
 		fact.Gone = GoneHost
 	}
 }
@@ -328,7 +328,7 @@ func (fb *factBuilder) describeRemovedCopy(fact *CopyFact, old Placement, move *
 // CompareKeys orders copies by app, then by number.
 func CompareKeys(a, b CopyKey) int { return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N)) }
 
-// moves returns the moves of a Place, or nil for other commands.
+// moves returns the moves of a Place command, or nil for other commands.
 func (c Command) moves() []Move {
 	if c.Place == nil {
 		return nil
@@ -342,7 +342,7 @@ func (fb *factBuilder) recordRollout(c SetRollout) {
 	note := func(what, version, other, why string) {
 		fact := fb.rolloutProgressFact(e, what)
 		fact.Version, fact.Other, fact.Why, fact.Phase = version, other, why, now.Phase
-		fb.tx.addFact(Fact{Rollout: fact, Cause: fb.appCause(c.App)})
+		fb.tx.addFact(Fact{Rollout: fact, Cause: fb.causeOfAppChange(c.App)})
 	}
 
 	if was.Phase == "" && now.Phase != "" {
@@ -390,7 +390,7 @@ func (fb *factBuilder) recordRuns(runs []RunRecord) {
 			fb.tx.addFact(Fact{Run: &RunFact{App: r.App, Of: r.Of, Outcome: r.Outcome, Why: r.Why, Again: r.Begin}, Cause: p.Cause})
 		}
 		if r.Passed != "" {
-			fb.tx.addFact(Fact{Run: &RunFact{App: r.App, Of: r.Of, Passed: r.Passed, Overlap: r.Overlap}, Cause: fb.appCause(r.App)})
+			fb.tx.addFact(Fact{Run: &RunFact{App: r.App, Of: r.Of, Passed: r.Passed, Overlap: r.Overlap}, Cause: fb.causeOfAppChange(r.App)})
 		}
 	}
 }

@@ -2,7 +2,8 @@ package topology
 
 import "slices"
 
-// maxFormerMeshes bounds State.FormerMeshes. The backups of a forgotten mesh stay in their repository.
+// maxFormerMeshes limits how many earlier meshes the state remembers. The backups of a mesh that drops off the list stay in
+// their repository.
 const maxFormerMeshes = 16
 
 // FormerMesh identifies an earlier mesh whose snapshot was restored into this mesh or into one of its predecessors.
@@ -14,7 +15,7 @@ type FormerMesh struct {
 // FormerMeshes returns the meshes whose backups this mesh has taken over, the oldest first.
 func (s *State) FormerMeshes() []FormerMesh { return slices.Clone(s.formerMeshes) }
 
-// addFormerMeshes adds the meshes that a Restore names to State.FormerMeshes, and drops the oldest beyond the limit.
+// addFormerMeshes adds the meshes that a Restore command names to State.FormerMeshes, and drops the oldest beyond the limit.
 func (ed *restorer) addFormerMeshes(list []FormerMesh) {
 	all := ed.state.FormerMeshes()
 	for _, m := range list {

@@ -9,8 +9,8 @@ import (
 // rebalancing pause between steps. Requests of users still proceed: first placements, counts,
 // stops, starts and restarts. A copy that has already left its host is placed.
 type Freeze struct {
-	All  bool     // every app
-	Apps []string // these apps
+	All  bool     // whether every app is frozen
+	Apps []string // names of the frozen apps
 }
 
 // Covers reports whether the app is frozen.
@@ -27,5 +27,5 @@ type Thaw struct {
 	User  string `json:"user,omitempty"` // the requester, as in Command.By
 }
 
-// Thawed returns the last thaw; Epoch 0: there was none.
+// Thawed returns the last applied Thaw command. Its Epoch is 0 if there was none.
 func (s *State) Thawed() Thaw { return s.lastThaw }

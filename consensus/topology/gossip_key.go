@@ -20,8 +20,8 @@ const (
 
 // GossipRotation is the progress of the gossip key rotation. Hosts encrypt with Trust.GossipKey, and also accept Other.
 type GossipRotation struct {
-	Step  uint64 `json:"step"`            // counts the phases of all rotations; 0: the first key
-	Other []byte `json:"other,omitempty"` // the key that hosts accept too
+	Step  uint64 `json:"step"`            // number of phase changes over all rotations; 0 before the first rotation
+	Other []byte `json:"other,omitempty"` // a second key that hosts accept during a rotation, but do not send with
 }
 
 // Phase returns the present phase.

@@ -30,11 +30,11 @@ func (g *Group) String() string {
 // Group returns the group of an app, or nil. The members of a group get the same pointer.
 func (s *State) Group(app string) *Group { return s.groups[app] }
 
-// Partners returns the apps that must run on the same host as this app. During a trial it includes the partners of the
-// earlier versions, whose copies may still run or come back in a rollback.
+// Partners returns the apps that must run on the same host as this app. While the current version is unproved, it includes
+// the partners of the earlier versions, whose copies may still run or come back in a rollback.
 func (a *App) Partners() []string {
 	names := a.Spec.Partners()
-	for _, earlier := range a.earlierTrialVersions() {
+	for _, earlier := range a.olderVersionsDuringRollout() {
 		names = append(names, earlier.Partners()...)
 	}
 	return names
@@ -42,12 +42,12 @@ func (a *App) Partners() []string {
 
 // isGrouped reports whether the app's own declaration puts it into a group.
 func (a *App) isGrouped() bool {
-	return a.Spec.Grouped() || slices.ContainsFunc(a.earlierTrialVersions(), intent.App.Grouped)
+	return a.Spec.Grouped() || slices.ContainsFunc(a.olderVersionsDuringRollout(), intent.App.Grouped)
 }
 
-// earlierTrialVersions returns the earlier versions that may still run during a trial: the stable version and those
-// applied after it, without the current one.
-func (a *App) earlierTrialVersions() (list []intent.App) {
+// olderVersionsDuringRollout returns the earlier versions that may still run while the current one is unproved: the stable version
+// and those applied after it.
+func (a *App) olderVersionsDuringRollout() (list []intent.App) {
 	if a.Stable == a.Version {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (a *App) earlierTrialVersions() (list []intent.App) {
 
 	for _, version := range versions {
 		if made, ok := a.Versions[version]; ok && version != a.Version {
-			made.Place = intent.Place{} // not part of a version
+			made.Place = intent.Place{} // placement rules are not versioned, so only the current ones count
 			list = append(list, made)
 		}
 	}
@@ -126,8 +126,8 @@ func (t *txn) updateAppGroups(before *State) {
 	}
 }
 
-// mayChangeGroups reports whether the change of an app from was to is may change a group. An entry is nil if the app
-// does not exist. anyGroups is true if the state had any groups before.
+// mayChangeGroups reports whether a change of an app may affect which apps must run together. was and is hold the app before
+// and after the change, and are nil if it does not exist. anyGroups is true if the state had any groups before.
 func mayChangeGroups(was, is *AppEntry, anyGroups bool) bool {
 	switch {
 	case was == is:
@@ -158,7 +158,7 @@ func (s *State) sharedVolumeStateOf(name string) sharedVolumeState {
 	return l
 }
 
-// AppHome is a Home with its app.
+// AppHome is the location of a copy's data, together with the name of the copy's app.
 type AppHome struct {
 	App string
 	Home
@@ -167,7 +167,7 @@ type AppHome struct {
 // Key names the copy.
 func (h AppHome) Key() CopyKey { return CopyKey{App: h.App, N: h.N} }
 
-// HomesOf returns the homes of all members of a group, by app and number.
+// HomesOf returns where each copy in a group of apps has its data, sorted by app and copy number.
 func (s *State) HomesOf(g *Group) (list []AppHome) {
 	for _, name := range g.Apps {
 		if e, ok := s.apps.Get([]byte(name)); ok {
@@ -237,12 +237,12 @@ func checkGroups(t *txn, before *State, c Command) *Rejected {
 		if !ok {
 			continue
 		}
-		why := t.state.sharingRefusal(e, before)
-		if why == "" && c.DeleteApp != nil && e.onlyEarlierVersionNeeds(c.DeleteApp.Name) {
+		why := t.state.explainInvalidSharing(e, before)
+		if why == "" && c.DeleteApp != nil && e.onlyOldVersionNeedsApp(c.DeleteApp.Name) {
 			why = fmt.Sprintf("app %s uses it until its rollout has ended; wait for that (ganglion status %[1]s)", name)
 		}
 		if g := t.state.groups[name]; why == "" && g != nil && !seen[g] {
-			seen[g], why = true, t.state.explainSplitData(g, before)
+			seen[g], why = true, t.state.explainDataOnSeveralHosts(g, before)
 		}
 		if why != "" {
 			return reject(RejectConflict, "%s: %s", describeOperation(c), why)
@@ -266,15 +266,15 @@ func describeOperation(c Command) string {
 	return "apply"
 }
 
-// onlyEarlierVersionNeeds reports whether only an earlier version of the app, which may run until the trial ends, needs
-// the app other.
-func (a *App) onlyEarlierVersionNeeds(other string) bool {
+// onlyOldVersionNeedsApp reports whether an earlier version of a must run together with the named app, while the current
+// version need not. The earlier version may run until the current one is proved.
+func (a *App) onlyOldVersionNeedsApp(other string) bool {
 	return slices.Contains(a.Partners(), other) && !slices.Contains(a.Spec.Partners(), other)
 }
 
-// sharingRefusal returns why an app cannot use the volume or network namespace of another app, or "". It accepts a
+// explainInvalidSharing returns why an app cannot use the volume or network namespace of another app, or "". It accepts a
 // Place.With that names a deleted app, because otherwise two apps that name each other could never be deleted.
-func (s *State) sharingRefusal(e *AppEntry, before *State) string {
+func (s *State) explainInvalidSharing(e *AppEntry, before *State) string {
 	name := e.Spec.Name
 	lacks := func(app, what, remedy string) string {
 		if _, had := before.App(app); !had {
@@ -321,9 +321,9 @@ func describeSet(set string) string {
 	return fmt.Sprintf("set %q", set)
 }
 
-// explainSplitData returns a message if the members of a group have their data on different hosts, or will have after a
+// explainDataOnSeveralHosts returns a message if the members of a group have their data on different hosts, or will have after a
 // move. The message lists the commands that bring the data together. It is "" if there is no such problem.
-func (s *State) explainSplitData(g *Group, before *State) string {
+func (s *State) explainDataOnSeveralHosts(g *Group, before *State) string {
 	homes := s.HomesOf(g)
 	if len(homes) == 0 {
 		return ""
@@ -377,8 +377,8 @@ func (s *State) sameHost(x, y Home) bool {
 	return x.Host == y.Host && x.HostID == y.HostID || s.Stranded(x) && s.Stranded(y)
 }
 
-// checkGroupsStayTogether rejects a Place that would split a group, independently of the planner. All data of a group
-// must stay on one host, and copies may start only there. A group without data must not spread to a further host.
+// checkGroupsStayTogether rejects a Place command that would split a group, independently of the planner. All data of a
+// group must stay on one host, and copies may start only there. A group without data must not spread to a further host.
 func checkGroupsStayTogether(s, before *State, c Place) *Rejected {
 	if len(s.groups) == 0 {
 		return nil
@@ -427,7 +427,7 @@ func (s *State) explainGroupSplit(g *Group, before *State, put []Placement) stri
 		return slices.ContainsFunc(homes, func(h AppHome) bool { return !s.sameHost(h.Home, homes[0].Home) })
 	}
 	had := before.HomesOf(g)
-	if split(s, homes) && !split(before, had) { // the recovery of a quorum may have split it
+	if split(s, homes) && !split(before, had) { // allow an existing split, which a quorum recovery can cause
 		return "its data would be on several hosts"
 	}
 	if len(had) > 0 && !s.sameHost(had[0].Home, homes[0].Home) {

@@ -2,10 +2,10 @@ package topology
 
 import "slices"
 
-// A group moves by one Transfer for each of its homes. A Transfer's id is the index of its command, so a user's
-// MoveCopy can begin only one. The leader adds the others with MoveCopy.With.
+// Moving a group of apps takes one Transfer for each copy with data. A Transfer's id is the log index of its command, so a
+// user's MoveCopy command can begin only one. The leader begins the others with further commands that set MoveCopy.With.
 
-// moveGroup applies a MoveCopy of a member of a group.
+// moveGroup applies a MoveCopy command whose copy belongs to a group of apps that run together.
 func (ed *transferEditor) moveGroup(g *Group, e *AppEntry, to Host, c MoveCopy) *Rejected {
 	key, homes, moves := CopyKey{c.App, c.N}, ed.state.HomesOf(g), ed.state.TransfersOf(g)
 	away := slices.DeleteFunc(slices.Clone(homes), func(h AppHome) bool { return h.IsOn(to) })
@@ -23,7 +23,7 @@ func (ed *transferEditor) moveGroup(g *Group, e *AppEntry, to Host, c MoveCopy) 
 	case c.Restore:
 		for _, h := range homes {
 			member, _ := ed.state.apps.Get([]byte(h.App))
-			if r := ed.rehomeForManualRestore(member, to, h.Key()); r != nil {
+			if r := ed.reassignForManualRestore(member, to, h.Key()); r != nil {
 				return r
 			}
 		}
@@ -53,7 +53,7 @@ func (ed *transferEditor) moveGroup(g *Group, e *AppEntry, to Host, c MoveCopy) 
 	}
 	ed.endConflictingTransfers(moves, to)
 	for _, h := range homes {
-		ed.setStayReason(h.Key(), "")
+		ed.setMoveFailureReason(h.Key(), "")
 	}
 
 	i := slices.IndexFunc(away, func(h AppHome) bool { return h.Key() == key })
@@ -67,7 +67,7 @@ func (ed *transferEditor) moveGroup(g *Group, e *AppEntry, to Host, c MoveCopy) 
 	return nil
 }
 
-// endConflictingTransfers ends the transfers of a group, except for recoveries that a user requested to the host to.
+// endConflictingTransfers ends the transfers of a group, except for user-requested recoveries to the same destination host.
 // Users may add such recoveries one by one, if the members have their data in different backups.
 func (ed *transferEditor) endConflictingTransfers(moves []AppTransfer, to Host) {
 	for _, transfer := range moves {
@@ -78,11 +78,12 @@ func (ed *transferEditor) endConflictingTransfers(moves []AppTransfer, to Host) 
 }
 
 func (ed *transferEditor) beginMove(h AppHome, to Host, c MoveCopy) {
-	ed.setStayReason(h.Key(), "")
+	ed.setMoveFailureReason(h.Key(), "")
 	ed.put(AppTransfer{h.App, Transfer{ID: ed.tx.index, N: h.N, From: h.Host, To: to.Name, Empty: c.Empty}})
 }
 
-// joinGroupMove begins the transfer of a further member of a group, which joins the transfer that MoveCopy.With names.
+// joinGroupMove begins the transfer of one more copy as part of its group's move. c.With is the id of a transfer of that
+// move that is already under way.
 func (ed *transferEditor) joinGroupMove(moves []AppTransfer, e *AppEntry, to Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	h, ok := e.Home(c.N)
@@ -121,7 +122,7 @@ func (ed *transferEditor) moveGroupWithoutData(g *Group, to Host, c MoveCopy) *R
 	return nil
 }
 
-// applyToGroupTransfers applies the part of a SetTransfer that concerns the other members of a group.
+// applyToGroupTransfers applies the part of a SetTransfer command that concerns the other members of a group.
 func (ed *transferEditor) applyToGroupTransfers(g *Group, transfer Transfer, c SetTransfer) *Rejected {
 	switch {
 	case c.Ended != "":
@@ -129,7 +130,7 @@ func (ed *transferEditor) applyToGroupTransfers(g *Group, transfer Transfer, c S
 			ed.end(other.Key())
 		}
 		for _, h := range ed.state.HomesOf(g) {
-			ed.setStayReason(h.Key(), "to "+transfer.To+": "+c.Ended)
+			ed.setMoveFailureReason(h.Key(), "to "+transfer.To+": "+c.Ended)
 		}
 	case c.Arrived:
 		return reject(RejectConflict, "recover copy %s: it arrives together with %s; decide again", c.Copy, g)
@@ -142,8 +143,7 @@ func (ed *transferEditor) applyToGroupTransfers(g *Group, transfer Transfer, c S
 	return nil
 }
 
-// restartCopiesMountingData restarts the copies that mount volumes of the copy lender, after the data of lender was
-// replaced.
+// restartCopiesMountingData restarts the copies that mount volumes of the given copy, after that copy's data was replaced.
 func (ed *transferEditor) restartCopiesMountingData(lender CopyKey) {
 	g := ed.state.groups[lender.App]
 	if g == nil {
@@ -157,9 +157,9 @@ func (ed *transferEditor) restartCopiesMountingData(lender CopyKey) {
 	}
 }
 
-// rehomeUnplaced moves the homes of the group members that a Place lists in Rehomed with a Host. These copies have no
-// running placement, so only their homes change.
-func (ed *homeEditor) rehomeUnplaced(list []Rehomed) *Rejected {
+// relocateUnplacedData records a new home host for each entry of list that has Host set. These entries are members of a group that
+// have no running placement, so only the location of their data changes.
+func (ed *dataLocationEditor) relocateUnplacedData(list []Rehomed) *Rejected {
 	for _, r := range list {
 		if r.Host == "" {
 			continue
@@ -174,7 +174,7 @@ func (ed *homeEditor) rehomeUnplaced(list []Rehomed) *Rejected {
 		if why := ed.checkPlacement(p, &r); why != nil {
 			return why
 		}
-		ed.recordHome(p, &r)
+		ed.recordDataHost(p, &r)
 	}
 	return nil
 }
@@ -192,11 +192,11 @@ func (s *State) isMoveValid(transfer AppTransfer) bool {
 // GroupStatus is the status of an app's group.
 type GroupStatus struct {
 	Apps []string `json:"apps"`
-	Host string   `json:"host,omitempty"` // empty: it has none yet
+	Host string   `json:"host,omitempty"` // the host that the group runs on; empty if it has none yet
 	To   string   `json:"to,omitempty"`   // the host to which it moves
 	// Why names the step that a move waits for, or else explains why the last move did not take place.
 	Why string `json:"why,omitempty"`
-	// Bytes of Total have been copied to To.
+	// Bytes is how much data a move has copied to the destination host so far, out of Total.
 	Bytes int64 `json:"bytes,omitempty"`
 	Total int64 `json:"total,omitempty"`
 	// Starting names a copy of the group that is not ready yet and has not failed.

@@ -17,32 +17,34 @@ type Home struct {
 	Data   Data   `json:"data"`
 	Older  *Older `json:"older,omitempty"`
 	Stayed string `json:"stayed,omitempty"` // why the last move of the copy did not take place
-	// RestoreFailed is set if that move was the restore of a backup, until a user dismisses the warning.
+	// RestoreFailed is set if the copy's last restore of a backup failed. It stays set until a user dismisses the warning.
 	RestoreFailed bool `json:"restore_failed,omitempty"`
-	// Began is the reason why this copy of an app with peers started with empty volumes; Assignment.EmptyCause interprets "".
+	// Began is the reason why this copy started with empty volumes. It is set only for an app with peers.
+	// Assignment.EmptyCause interprets an empty value.
 	Began EmptyCause `json:"began,omitempty"`
 
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
-	LossAt     int64      `json:"loss_at,omitempty"` // when Checkpoint.Loss was recorded, like Older.At
-	// DismissedLoss is the LossAt whose notice a user has dismissed.
+	LossAt     int64      `json:"loss_at,omitempty"` // when the latest loss of writes was recorded, in Unix milliseconds
+	// DismissedLoss identifies, by its LossAt time, the loss of writes whose notice a user has dismissed.
 	DismissedLoss int64 `json:"dismissed_loss,omitempty"`
-	// Lineage is the data's history as the home last reported it, or as the source of a recovery had it.
+	// Lineage is the data's history as the home host last reported it. A recovery sets it to the history of the restored
+	// data.
 	Lineage Lineage `json:"lineage,omitempty"`
 	// Replaced is the Lineage from before the restore of a dump. The copy returns to that data if the load fails.
 	Replaced Lineage `json:"replaced,omitempty"`
 
 	Holders   []Holder `json:"holders,omitempty"`
-	Requested uint64   `json:"requested,omitempty"` // index of the last RequestBackup
+	Requested uint64   `json:"requested,omitempty"` // log index of the last RequestBackup command
 }
 
-// Data identifies the contents of a copy's volumes. If the copy's directory was made for other data, Origin decides
-// whether the host may use it.
+// Data identifies the contents of a copy's volumes. If the host finds a directory that was created under another ID, Origin
+// decides whether the copy may use it.
 type Data struct {
-	ID     uint64     `json:"id"` // index at which the data began, or that of the Transfer which brought it; 0: see Home.Foreign
+	ID     uint64     `json:"id"` // log index of the data's creation or transfer; 0 while it is still in another mesh
 	Origin DataOrigin `json:"origin,omitempty"`
 }
 
-// DataOrigin selects the initial content on a host that has no directory for a Data yet.
+// DataOrigin determines what a copy's volumes start with when its host has no directory for the current Data.ID yet.
 type DataOrigin string
 
 // The origins of data.
@@ -58,7 +60,7 @@ const (
 // Older records where a copy left its earlier data when it started empty.
 type Older struct {
 	Host  string `json:"host"`
-	Index uint64 `json:"index"`        // at which it began without the data
+	Index uint64 `json:"index"`        // log index at which the copy started without its earlier data
 	At    int64  `json:"at,omitempty"` // Unix milliseconds by the proposer's clock
 }
 
@@ -99,15 +101,15 @@ func (a App) checkHomes() error {
 	return nil
 }
 
-// homeEditor keeps App.Homes in step with placements and specifications.
-type homeEditor struct {
+// dataLocationEditor keeps App.Homes in step with placements and specifications.
+type dataLocationEditor struct {
 	state *State
 	tx    *txn
 }
 
 // checkPlacement protects a copy's data independently of the planner. A copy starts only on
 // the host that has or has received its data, unless users allow an empty start.
-func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
+func (ed *dataLocationEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	if !app.KeepsData() {
 		return nil
@@ -134,8 +136,8 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	return nil
 }
 
-// rehomedEntry returns the entry of c.Rehomed for a copy, or nil.
-func (c Place) rehomedEntry(key CopyKey) *Rehomed {
+// dataRelocationFor returns the entry of c.Rehomed for a copy, or nil.
+func (c Place) dataRelocationFor(key CopyKey) *Rehomed {
 	for i := range c.Rehomed {
 		if c.Rehomed[i].Copy == key && c.Rehomed[i].Host == "" {
 			return &c.Rehomed[i]
@@ -151,16 +153,15 @@ func (h Home) IsOn(host Host) bool { return h.Host == host.Name && h.HostID == h
 // mesh.
 func (h Home) Foreign() bool { return h.Data.ID == 0 }
 
-// BeginsWithout reports whether the copy automatically starts with empty volumes if the host of h is lost. A copy
-// restored from another mesh waits instead if it has backups, because backups of its empty volumes would become the
-// newest.
+// BeginsWithout reports whether a copy automatically starts with empty volumes when the host with its data is lost. A copy
+// that was restored from another mesh and has backups does not: a backup of its empty volumes would become the newest one.
 func (a App) BeginsWithout(h Home) bool {
 	_, saved := a.Spec.Backup()
 	return a.Spec.BeginsEmpty() && (!saved || !h.Foreign())
 }
 
-// recordHome sets the home of a copy that was just placed.
-func (ed *homeEditor) recordHome(p Placement, r *Rehomed) {
+// recordDataHost records which host has the data of a copy that was just placed.
+func (ed *dataLocationEditor) recordDataHost(p Placement, r *Rehomed) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	if !app.KeepsData() || p.Surge {
 		return
@@ -182,7 +183,7 @@ func (ed *homeEditor) recordHome(p Placement, r *Rehomed) {
 	h.Began = ed.emptyVolumesCause(app.App, old)
 	if had {
 		if moved {
-			h.Data, h.Holders, h.Requested = Data{ID: x.ID, Origin: DataMoved}, old.holdersAfterTransfer(host.Name, x), old.Requested
+			h.Data, h.Holders, h.Requested = Data{ID: x.ID, Origin: DataMoved}, old.mirrorHostsAfterTransfer(host.Name, x), old.Requested
 			h.Checkpoint, h.LossAt, h.DismissedLoss, h.Began = old.Checkpoint, old.LossAt, old.DismissedLoss, old.Began
 			h.Checkpoint.Serial, h.Checkpoint.Nonce = 0, 0 // the new host has yet to put the data in place
 		} else {
@@ -192,17 +193,17 @@ func (ed *homeEditor) recordHome(p Placement, r *Rehomed) {
 	ed.setHomes(app, app.withHome(h))
 }
 
-func (ed *homeEditor) setHomes(e *AppEntry, homes []Home) {
+func (ed *dataLocationEditor) setHomes(e *AppEntry, homes []Home) {
 	next := e.App
 	next.Homes = homes
 	ed.state.apps = insert(ed.state.apps, e.Spec.Name, newAppEntry(next, e))
 	ed.tx.changed, ed.tx.changedHomes[e.Spec.Name] = true, true
 }
 
-// checkSpec rejects a specification that would replace a used volume by an empty one. That happens when the volume's
-// directory changes, which depends on its name and on whether it has a path. From LineageLevel on, a volume with a path
-// may be replaced by one of another name, with the same user consent as its removal.
-func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
+// checkSpecKeepsVolumeData rejects a specification that would replace a used volume by an empty one. That happens when the volume's
+// directory changes, which depends on its name and on whether it has a path. From feature level LineageLevel on, a volume
+// with a path may be replaced by one of another name, with the same user consent as its removal.
+func (ed *dataLocationEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(spec.Name))
 	if !ok || len(e.Homes) == 0 {
 		return nil
@@ -237,7 +238,7 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 
 // updateHomesForSpec updates the homes after a change of specification. When an app gets its first
 // volume, each copy's current host becomes its home.
-func (ed *homeEditor) updateHomesForSpec(next *App, before App) {
+func (ed *dataLocationEditor) updateHomesForSpec(next *App, before App) {
 	_, hadMirror := before.Spec.Mirror()
 	_, hasMirror := next.Spec.Mirror()
 	ed.trimCopiesForLowerCount(next, before)
@@ -245,7 +246,7 @@ func (ed *homeEditor) updateHomesForSpec(next *App, before App) {
 	case !next.KeepsData():
 		next.Homes = nil
 	case hadMirror && !hasMirror:
-		next.Homes = withoutHolders(next.Homes)
+		next.Homes = withoutMirrorHosts(next.Homes)
 	case !before.KeepsData():
 		next.Homes = nil
 		for p := range entriesOfAppOrHost(ed.state.copies, next.Spec.Name) {
@@ -256,10 +257,10 @@ func (ed *homeEditor) updateHomesForSpec(next *App, before App) {
 	}
 }
 
-// trimCopiesForLowerCount removes placements after the count was lowered, so that an unplaced copy with data and a
-// lower number is kept instead. The planner cannot do this, because it cannot tell such a copy from one that an
-// earlier, lower count removed.
-func (ed *homeEditor) trimCopiesForLowerCount(next *App, before App) {
+// trimCopiesForLowerCount handles a lowered count while some copies have data but no placement. It unplaces the
+// highest-numbered copies, so that an unplaced copy with a lower number is kept instead. The planner cannot do this, because
+// it cannot distinguish such a copy from one that an earlier scale-down removed.
+func (ed *dataLocationEditor) trimCopiesForLowerCount(next *App, before App) {
 	count := next.Spec.Copies()
 	if ed.state.level < LineageLevel || count >= before.Spec.Copies() || !next.KeepsData() || next.Spec.BeginsEmpty() || next.Spec.PerHost || next.IsJob() {
 		return
@@ -288,10 +289,11 @@ func (ed *homeEditor) trimCopiesForLowerCount(next *App, before App) {
 	}
 }
 
-// forgetHost drops a removed host from all mirrors, and deletes the homes of its per-host copies, because no copy waits
-// for those. From RetentionLevel on, it keeps homes on a host of the same name in another mesh.
-func (ed *homeEditor) forgetHost(host Host) {
-	ed.forgetHolder(host.Name)
+// forgetHost drops a removed host from all mirrors. It also deletes the Home records of the host's per-host copies, because
+// no copy waits for that data. From feature level RetentionLevel on, it keeps records that refer to a host of the same name
+// in another mesh.
+func (ed *dataLocationEditor) forgetHost(host Host) {
+	ed.forgetMirrorHost(host.Name)
 	there := func(h Home) bool { return h.IsOn(host) || h.Host == host.Name && ed.state.level < RetentionLevel }
 	for _, a := range ed.state.Apps() {
 		if !a.Spec.PerHost || !slices.ContainsFunc(a.Homes, there) {

@@ -37,8 +37,9 @@ func RepeatedHostBlocks(s *State, in intent.Intents) (keys []string) {
 	return keys
 }
 
-// WithoutForeignBlocks returns blocks without those that are already stored unchanged outside of set. Storing such a
-// block again would take it out of its own set, and a prune of that set could then not remove it.
+// WithoutForeignBlocks filters out the host blocks that are already stored, with the same content, outside of the given set
+// of declarations. Storing such a block again would take it out of its own set, and a prune of that set could then not
+// remove it.
 func WithoutForeignBlocks(s *State, set string, blocks []intent.Host) []intent.Host {
 	return slices.DeleteFunc(slices.Clone(blocks), func(spec intent.Host) bool {
 		b, ok := hostBlockOf(s, spec.Name)
@@ -51,7 +52,7 @@ func UnknownHostBlock(verb, name string) *Rejected {
 	return reject(RejectUnknown, "%s host block %q: there is no such declaration (ganglion show)", verb, Clip(name))
 }
 
-// WithHostBlocks returns s with the host blocks that an apply would leave, and no other change.
+// WithHostBlocks returns the state that results from applying only the host blocks of c to s.
 func WithHostBlocks(s *State, c PutIntents) *State {
 	t := newTxn(s, s.revision+1, Command{})
 	if (hostBlockEditor{t.state, t}).store(c) != nil {
@@ -60,13 +61,14 @@ func WithHostBlocks(s *State, c PutIntents) *State {
 	return t.state
 }
 
-// hostBlockEditor stores and removes host blocks. Hosts learn of them by GiveSettings.
+// hostBlockEditor stores and removes host blocks. Hosts receive the resulting settings later, through GiveSettings commands.
 type hostBlockEditor struct {
 	state *State
 	tx    *txn
 }
 
-// store stores the host blocks of an apply. With Prune it also deletes the other blocks of the apply's set.
+// store stores the host blocks of a PutIntents command. With c.Prune it also deletes the blocks of c.Set that the command
+// does not name.
 func (ed hostBlockEditor) store(c PutIntents) *Rejected {
 	var list []HostBlock
 	for _, spec := range c.Intents.Hosts {
@@ -74,7 +76,7 @@ func (ed hostBlockEditor) store(c PutIntents) *Rejected {
 		if !had || !sameEncoding(b.Spec, spec) {
 			b = HostBlock{Spec: spec, Set: cmp.Or(c.Set, b.Set)}
 		} else if c.Set != "" && c.Set != b.Set {
-			b.Set = "" // several sets need it, so none of them may prune it
+			b.Set = "" // several sets of declarations contain this block, so none of them may prune it
 		}
 		list = append(list, b)
 	}
@@ -105,7 +107,7 @@ func (ed hostBlockEditor) replaceBlocks(list []HostBlock, shouldDelete func(*Hos
 
 	for b := range radix.Values(ed.state.hostBlocks) {
 		if !named[b.Spec.Name] && shouldDelete(b) {
-			_ = ed.delete(b.Spec.Name) // it exists
+			_ = ed.delete(b.Spec.Name) // cannot fail, because the block exists
 		}
 	}
 	if n := ed.state.hostBlocks.Len(); n > MaxHosts {

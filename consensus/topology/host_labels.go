@@ -5,7 +5,7 @@ type RecordLabels struct {
 	Hosts []HostLabels `json:"hosts"`
 }
 
-// HostLabels is the next value of Host.Labels. It is ignored unless the host has that ID.
+// HostLabels holds the new labels to store for one host. They are ignored if ID does not match the enrolled host.
 type HostLabels struct {
 	Host   string            `json:"host"`
 	ID     string            `json:"id"`

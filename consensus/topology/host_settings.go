@@ -13,12 +13,12 @@ import (
 
 // HostSettings is the merged result of the host blocks, as last sent to one host.
 type HostSettings struct {
-	Spec  intent.Host `json:"spec"`  // see DeclaredSettings
-	Given uint64      `json:"given"` // the index of the GiveSettings
+	Spec  intent.Host `json:"spec"`  // the block for all hosts merged with this host's own; see DeclaredSettings
+	Given uint64      `json:"given"` // log index of the GiveSettings command that sent these settings
 }
 
-// GiveSettings sends a host its DeclaredSettings. Hosts take turns: the command begins this host's turn or, with Done,
-// ends it.
+// GiveSettings is the command that sends a host its declared settings. Hosts are configured one at a time: the command
+// begins this host's turn or, if Done is set, ends it.
 type GiveSettings struct {
 	Host string `json:"host"`
 	Done bool   `json:"done,omitempty"`
@@ -26,7 +26,7 @@ type GiveSettings struct {
 
 // SettingsReport tells the leader which settings a host has applied. Only agents that support host blocks send it.
 type SettingsReport struct {
-	Given uint64   `json:"given,omitempty"` // HostSettings.Given of the settings that the agent has finished applying
+	Given uint64   `json:"given,omitempty"` // log index (HostSettings.Given) of the settings that the agent has fully applied
 	Own   []string `json:"own,omitempty"`   // the keys that its agent.hcl sets, except labels
 }
 
@@ -96,7 +96,7 @@ func SettingsDue(s *State, h *Host) bool {
 
 // SettingsTurn returns the host that has received new settings and has yet to prove healthy with them, or "".
 func SettingsTurn(s *State) string {
-	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // it was removed
+	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // the host was removed during its turn
 		return ""
 	}
 	return s.settingsTurn

@@ -69,7 +69,8 @@ type HostPath struct {
 	// Readable and Writable report whether host_paths allows the path after symbolic links are resolved.
 	Readable bool `json:"readable,omitempty"`
 	Writable bool `json:"writable,omitempty"`
-	// Agents is set if the path holds the agent's own files. AboveAgents is set if a path below it does.
+	// Agents is set if the path holds the agent's own files. AboveAgents is set if the path is an ancestor of a directory
+	// with such files.
 	Agents      bool `json:"agents,omitempty"`
 	AboveAgents bool `json:"above_agents,omitempty"`
 	// Empty reports whether the path is a directory without files.
@@ -81,7 +82,7 @@ type HostPathsObs struct {
 	Allowed HostPaths
 	Found   []HostPath // sorted by Path
 
-	Settings *SettingsReport // of the host
+	Settings *SettingsReport // the host's report on where its settings come from
 	// Supposed is set if Allowed is a prediction that the host has not applied yet. Paths then count as present unless
 	// the host has reported them missing.
 	Supposed bool
@@ -183,7 +184,7 @@ func PathsOf(app intent.App) (paths []string) {
 	return paths
 }
 
-// MountedPaths returns PathsOf for the kept versions of all apps, sorted.
+// MountedPaths returns the sorted host paths that any kept version of any app mounts or uses as devices.
 func MountedPaths(s *State) (paths []string) {
 	for app := range radix.Values(s.apps) {
 		for version := range app.Versions { // order does not matter

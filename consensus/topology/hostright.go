@@ -11,9 +11,9 @@ import (
 // HostRight is a field of an app that gives its copies more access to a host than an unprivileged user or a default
 // Docker container has.
 type HostRight struct {
-	Field string // its path in the app
+	Field string // path of the field in the app's declaration, such as "run.privileged"
 	Does  string // the effect, as a phrase that follows Field
-	Way   string // how to do without it; empty: remove the field
+	Way   string // advice on how to avoid the field; if empty, the advice is to remove it
 }
 
 func (h HostRight) String() string { return h.Field + " " + h.Does }
@@ -21,12 +21,12 @@ func (h HostRight) String() string { return h.Field + " " + h.Does }
 // FirstUnprivilegedPort is the lowest port that any user may bind, by Linux's default.
 const FirstUnprivilegedPort = 1024
 
-// HostRightOf returns the first field of an app that gives extra access to hosts. Other apps are looked up in beside
-// first, and then in the state.
+// HostRightOf returns the first field of an app that gives extra access to hosts. beside holds the apps that are applied
+// together with it; they take precedence over stored apps of the same name.
 func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool) {
-	rights := programRights(app)
+	rights := hostAccessOfNativeApp(app)
 	if app.Run.Image != "" {
-		rights = imageRights(app)
+		rights = hostAccessOfContainer(app)
 	}
 
 	for _, name := range sortedKeys(app.Volumes) {
@@ -56,9 +56,9 @@ func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool
 // in the container can create a device node, which the other app's process can open on the host.
 func MixesKinds(a, b intent.App) bool { return (a.Run.Image == "") != (b.Run.Image == "") }
 
-// imageRights returns the fields that give an app with an image extra access to hosts. run.user is not one of them,
+// hostAccessOfContainer returns the fields that give an app with an image extra access to hosts. run.user is not one of them,
 // because a user id gives no access without the host's network or processes.
-func imageRights(app intent.App) (rights []HostRight) {
+func hostAccessOfContainer(app intent.App) (rights []HostRight) {
 	run := app.Run
 	add := func(has bool, field, does, way string) {
 		if has {
@@ -79,9 +79,9 @@ func imageRights(app intent.App) (rights []HostRight) {
 	return rights
 }
 
-// programRights returns the fields that give an app without an image extra access to hosts. Paths of files and volumes
+// hostAccessOfNativeApp returns the fields that give an app without an image extra access to hosts. Paths of files and volumes
 // count, because their mount points are created on the host.
-func programRights(app intent.App) (rights []HostRight) {
+func hostAccessOfNativeApp(app intent.App) (rights []HostRight) {
 	add := func(has bool, field, does, way string) {
 		if has {
 			rights = append(rights, HostRight{field, does, way})

@@ -18,7 +18,7 @@ const MaxNamedImages = 256
 // Images holds the mesh's policy on container images, and the images that were pushed under a name.
 type Images struct {
 	RootOff bool         `json:"root_off,omitempty"` // no copy of an image gets the rights of root
-	Named   []NamedImage `json:"named,omitempty"`    // by name
+	Named   []NamedImage `json:"named,omitempty"`    // pushed images, sorted by name
 }
 
 // NamedImage is a pushed image that the voters keep, whether or not an app runs it. As a command, it points the name at
@@ -26,9 +26,9 @@ type Images struct {
 type NamedImage struct {
 	Name   string              `json:"name"`
 	Digest string              `json:"digest,omitempty"`
-	Layers map[string][]string `json:"layers,omitempty"` // as intent.Run
-	// Owner is set if an operator with rights to only some apps pushed the image, and holds those rights. The name then
-	// resolves to this image only in those apps, because other apps may mean an image in a registry.
+	Layers map[string][]string `json:"layers,omitempty"` // digests of the image's layers, in the format of intent.Run.Layers
+	// Owner holds the rights of the operator who pushed the image, if those rights cover only some apps. The name then
+	// resolves to this image only in those apps, because other apps may use the same name for an image in a registry.
 	Owner Rights `json:"owner,omitzero"`
 }
 
@@ -82,7 +82,7 @@ func layerPackages(layers map[string][]string) (list []Package) {
 	return list
 }
 
-// Forbidden returns why the setting image_root does not allow run, or "".
+// Forbidden returns why the image_root setting forbids the given run block, or "" if it is allowed.
 func (im Images) Forbidden(run intent.Run) string {
 	switch field := run.RootField(); {
 	case !im.RootOff || field == "":

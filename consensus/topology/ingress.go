@@ -13,7 +13,7 @@ import (
 // MaxRoutes limits the routes of a mesh.
 const MaxRoutes = 2048
 
-// IngressKey is the key of the ingress in PutIntents.Expect, beside the names of apps.
+// IngressKey is the key that identifies the ingress in the map PutIntents.Expect.
 const IngressKey = intent.ChangeIngress + "/" + intent.IngressName
 
 // Ingress is the declared ingress as stored.
@@ -51,7 +51,7 @@ type RouteStatus struct {
 	URL   string `json:"url"`
 	Until int64  `json:"until,omitempty"` // when its certificate expires, in Unix seconds; 0: it has none
 	Why   string `json:"why,omitempty"`   // why the certificate could not be obtained or renewed
-	// Failing is when the attempts to get a certificate began to fail, in Unix seconds; 0: none has.
+	// Failing is when the attempts to get a certificate began to fail, in Unix seconds. It is 0 if they are not failing.
 	Failing int64 `json:"failing,omitempty"`
 	// AppUntil is the expiry time of an older certificate that the app still has as a secret. It is set only if that
 	// time is near or past.
@@ -73,7 +73,7 @@ func IngressOf(s *State) intent.Ingress {
 // RoutesOf returns the routes of all apps by name and path. The caller must not change the list.
 func RoutesOf(s *State) []AppRoute { return s.routes }
 
-// RoutesNamed returns the routes of one name by path. The caller must not change the list.
+// RoutesNamed returns the routes with the given DNS name, sorted by path. The caller must not change the list.
 func RoutesNamed(s *State, name string) []AppRoute {
 	first, _ := slices.BinarySearchFunc(s.routes, name, func(r AppRoute, name string) int { return strings.Compare(r.Name, name) })
 	end := first
@@ -83,7 +83,7 @@ func RoutesNamed(s *State, name string) []AppRoute {
 	return s.routes[first:end]
 }
 
-// IngressHosts returns the hosts that are to run the ingress, by name; nil without a route.
+// IngressHosts returns the sorted names of the hosts that are to run the ingress, or nil if the mesh has no routes.
 func IngressHosts(s *State) (names []string) {
 	if len(s.routes) == 0 {
 		return nil
@@ -118,15 +118,15 @@ func routeStatus(s *State, r intent.Route) RouteStatus {
 }
 
 // ingressOrder returns the ingress configuration for the host, or nil if the host does not run the ingress.
-func (h assignmentSelector) ingressOrder() *IngressOrder {
+func (h hostAssignmentBuilder) ingressOrder() *IngressOrder {
 	if !h.runsIngress() {
 		return nil
 	}
 	set := h.state.certificates
-	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routes, Certificates: set.servedByName(), Thumbprint: set.account.Public}
+	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routes, Certificates: set.servedSecretsByDNSName(), Thumbprint: set.account.Public}
 }
 
-func (h assignmentSelector) runsIngress() bool {
+func (h hostAssignmentBuilder) runsIngress() bool {
 	if len(h.state.routes) == 0 {
 		return false
 	}

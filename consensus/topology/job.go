@@ -7,25 +7,25 @@ import (
 // Job records the runs of an app of kind once or schedule. Times are Unix seconds by the clock
 // of the leader that recorded them, the only clock available to a schedule.
 type Job struct {
-	// Schedule is the schedule under which From was recorded. It is empty if none was recorded yet, or if the app has
-	// been stopped since.
+	// Schedule is the cron schedule that was in force when the field From was last set. It is empty if From was never set,
+	// or if the app has been stopped since.
 	Schedule string `json:"schedule,omitempty"`
 	From     int64  `json:"from,omitempty"` // scheduled times up to this one have been run or skipped
 	Run      Run    `json:"run,omitzero"`   // the last run that began
 	Last     Run    `json:"last,omitzero"`  // the last run that ended; it may equal Run
-	// Failures counts the runs of one version that have failed in a row, up to Last.
+	// Failures counts the consecutive failed runs of one version, ending with the last finished run.
 	Failures int `json:"failures,omitempty"`
 }
 
 // Run is one run of a job: a copy that runs to completion, with retries.
 type Run struct {
-	Index   uint64     `json:"index,omitempty"` // log index at which it began, below its copy's generations; 0: no run yet
+	Index   uint64     `json:"index,omitempty"` // log index at which the run began, before its copy was placed; 0 if none has
 	Version string     `json:"version,omitempty"`
 	Due     int64      `json:"due,omitempty"` // the due time; 0: a user requested the run
 	Began   int64      `json:"began,omitempty"`
-	Outcome RunOutcome `json:"outcome,omitempty"` // empty: under way
-	Why     string     `json:"why,omitempty"`     // of the outcome
-	Host    string     `json:"host,omitempty"`    // where it ended
+	Outcome RunOutcome `json:"outcome,omitempty"` // how the run ended; empty while it is under way
+	Why     string     `json:"why,omitempty"`     // reason for the outcome
+	Host    string     `json:"host,omitempty"`    // the host on which the run ended
 	Ended   int64      `json:"ended,omitempty"`
 }
 
@@ -52,17 +52,18 @@ type RunRecord struct {
 	Of  uint64 `json:"of,omitempty"` // Run.Index of the job's latest run when this record was made
 	At  int64  `json:"at"`           // now, by the leader's clock
 
-	Outcome RunOutcome `json:"outcome,omitempty"` // of run Of, which is under way
+	Outcome RunOutcome `json:"outcome,omitempty"` // set to end the active run, which the field Of identifies
 	Why     string     `json:"why,omitempty"`
 	Host    string     `json:"host,omitempty"`
 
-	// Schedule, if set, must equal the app's schedule. It is stored together with From; see Job.From.
+	// Schedule, if set, must equal the app's schedule. The job then records that all scheduled times up to the field From
+	// have been run or skipped.
 	Schedule string `json:"schedule,omitempty"`
 	From     int64  `json:"from,omitempty"`
-	Passed   string `json:"passed,omitempty"`  // why the due times up to From have no run; this and Overlap are not stored
-	Overlap  bool   `json:"overlap,omitempty"` // the runs were skipped because run Of is still under way
+	Passed   string `json:"passed,omitempty"`  // why scheduled runs were skipped; like Overlap, it is used only in events
+	Overlap  bool   `json:"overlap,omitempty"` // the runs were skipped because the previous run is still under way
 
-	Begin bool   `json:"begin,omitempty"` // a run of Version begins
+	Begin bool   `json:"begin,omitempty"` // whether a new run begins, with the version in Ver
 	Due   int64  `json:"due,omitempty"`
 	Ver   string `json:"version,omitempty"`
 }

@@ -15,10 +15,10 @@ type KeptData struct {
 	ID      string    `json:"id"`
 	Copy    CopyKey   `json:"copy"`
 	Host    string    `json:"host"`
-	Mirror  bool      `json:"mirror,omitempty"` // it was a mirror
+	Mirror  bool      `json:"mirror,omitempty"` // whether the directory was a mirror
 	Bytes   int64     `json:"bytes"`
 	More    bool      `json:"more,omitempty"`   // the size is a lower bound
-	Written time.Time `json:"written,omitzero"` // the newest time of a file
+	Written time.Time `json:"written,omitzero"` // modification time of the newest file
 	// Until is when the host deletes the data. It is zero while the data is still in the copy's directory; Number then
 	// holds its Data.ID.
 	Until   time.Time `json:"until,omitzero"`

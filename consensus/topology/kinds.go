@@ -17,8 +17,8 @@ type declaration struct {
 // declarationKind gives uniform read access to the stored declarations of one kind, such as apps or reflexes. Writes go
 // through a separate editor for each kind, because their checks and effects have little in common.
 type declarationKind struct {
-	name        string // as in intent.Change
-	liveOwnable bool   // a live program may own one
+	name        string // name of the kind, such as intent.ChangeApp
+	liveOwnable bool   // whether a live program may own declarations of this kind
 	all         func(*State) []declaration
 	find        func(s *State, name string) (declaration, bool)
 	inRestore   func(Restore) []declaration
@@ -83,7 +83,8 @@ func findIngress(s *State, name string) (Ingress, bool) {
 	return *s.ingress, true
 }
 
-// KeyOf returns the key of an intent in PutIntents.Expect. kind is that of an intent.Change.
+// KeyOf returns the key that identifies a declaration, as in PutIntents.Expect: the name for an app, and "KIND/NAME"
+// otherwise. kind is a constant such as intent.ChangeApp.
 func KeyOf(kind, name string) string {
 	if kind == intent.ChangeApp {
 		return name
@@ -99,8 +100,8 @@ func KeysOf(in intent.Intents) (keys []string) {
 	return keys
 }
 
-// splitKey returns the kind and the name in a key that KeyOf has made.
-func splitKey(key string) (declarationKind, string) {
+// splitDeclarationKey returns the kind and the name in a key that KeyOf has made.
+func splitDeclarationKey(key string) (declarationKind, string) {
 	prefix, name, ok := strings.Cut(key, "/")
 	if i := slices.IndexFunc(declarationKinds, func(k declarationKind) bool { return k.name == prefix }); ok && i > 0 {
 		return declarationKinds[i], name
@@ -108,19 +109,18 @@ func splitKey(key string) (declarationKind, string) {
 	return declarationKinds[0], key
 }
 
-// isOffLimitsToPrograms reports whether the key names a kind of intent that a live program cannot own.
-func isOffLimitsToPrograms(key string) bool {
-	k, _ := splitKey(key)
+// isForbiddenToLivePrograms reports whether the key names a kind of intent that a live program cannot own.
+func isForbiddenToLivePrograms(key string) bool {
+	k, _ := splitDeclarationKey(key)
 	return !k.liveOwnable
 }
 
 func (s *State) findDeclaration(key string) (declaration, bool) {
-	k, name := splitKey(key)
+	k, name := splitDeclarationKey(key)
 	return k.find(s, name)
 }
 
-// ModifiedOf returns the index at which the intent named by a key of Expect last changed, or 0
-// if it does not exist.
+// ModifiedOf returns the log index at which a declaration last changed, or 0 if it does not exist. key is a result of KeyOf.
 func (s *State) ModifiedOf(key string) uint64 {
 	d, _ := s.findDeclaration(key)
 	return d.modified

@@ -12,18 +12,18 @@ import (
 // lease is over when its holder releases it, or after Grace without a renewal on the leader's
 // clock. It outlives a deleted app.
 type Lease struct {
-	App    string `json:"app"` // or the address: see IsAddress
+	App    string `json:"app"` // name of the singleton app, or the leased IP address; see IsAddress
 	Host   string `json:"host"`
 	HostID string `json:"host_id"`
 	// Boot is the holder's boot id. The lease does not survive a reboot, because its deadline
 	// is on the boot clock.
 	Boot  string `json:"boot"`
-	Token uint64 `json:"token"` // the index of the grant
+	Token uint64 `json:"token"` // fencing token: the log index at which the lease was granted
 	// Renewed is the log index of the grant or of the last logged renewal. Most renewals stay in the leader's memory. A
 	// change of Renewed raises neither the revision nor the index of any assignments.
 	Renewed uint64 `json:"renewed"`
-	// RenewedAt is the time of the entry at Renewed, in Unix milliseconds. It shows until when a lost copy may have
-	// written data, and does not affect the lease's expiry.
+	// RenewedAt is the time of the grant or of the last logged renewal, in Unix milliseconds. It shows until when a lost
+	// copy may have written data, and does not affect the lease's expiry.
 	RenewedAt int64 `json:"renewed_at,omitempty"`
 	// Timers are the timers of the leader that granted the lease. They apply for the whole life of the lease, even if a
 	// later leader is configured differently.
@@ -45,8 +45,8 @@ type HeldLease struct {
 // Timers holds the durations that govern the expiry of a lease.
 type Timers struct {
 	Hold  time.Duration `json:"hold"`  // L_h: how long a holder may run from when it sent the renewal
-	Kill  time.Duration `json:"kill"`  // K: the copy is dead this long after the deadline
-	Grace time.Duration `json:"grace"` // L_g: how long a leader waits from the last renewal
+	Kill  time.Duration `json:"kill"`  // time after the lease's deadline by which the copy is certainly dead (K)
+	Grace time.Duration `json:"grace"` // how long the leader waits after the last renewal before a new grant (L_g)
 }
 
 // DefaultTimers returns the timers of a mesh that configures none.
@@ -72,7 +72,8 @@ func (t Timers) Check() error {
 	if fence := t.Fence(); fence+2*t.Hold/3 >= t.Hold {
 		errs = append(errs, fmt.Errorf("lease timers: fence %s + 2/3 of hold %s is not below hold: one lost renewal would end the lease; make hold longer", fence, t.Hold))
 	}
-	// L_g >= (1+r)/(1-r) L_h + (1+r) K with r = 0.1, times 90
+	// Require Grace >= (1+r)/(1-r)*Hold + (1+r)*Kill, where r = 0.1 is the clock drift. Both sides are multiplied by 90 to
+	// avoid fractions.
 	if 90*t.Grace < 110*t.Hold+99*t.Kill {
 		least := (110*t.Hold + 99*t.Kill + 89) / 90
 		errs = append(errs, fmt.Errorf("lease timers: grace %s is too short for hold %s and kill %s: two copies could run at once; want at least %s", t.Grace, t.Hold, t.Kill, least.Round(time.Millisecond)))
@@ -103,9 +104,9 @@ func (t Timers) OrDefault() Timers {
 	return t
 }
 
-// Grant gives a host a lease. Within a Place it leases a singleton, and Put must place a copy of App on Host. As a
-// command of its own it leases an address. Prev and Renewed must equal the Token and Renewed of the previous lease, or
-// be zero if there was none. A mismatch rejects the command.
+// Grant gives a host a lease. Within a Place command it leases a singleton, whose copy the same command must place on that
+// host. As a command of its own it leases an address. Prev and Renewed must equal the Token and Renewed of the previous
+// lease, or be zero if there was none. A mismatch rejects the command.
 type Grant struct {
 	App     string `json:"app"`
 	Host    string `json:"host"`
@@ -139,8 +140,8 @@ type EndLease struct {
 type LeaseObs struct {
 	Token   uint64        // Lease.Token of the observed lease
 	Renewed uint64        // Lease.Renewed of the observed lease
-	Age     time.Duration // since the last renewal or the start of the leader's term, on its boot clock
-	Ended   bool          // the holder says that its copy has ended and that it starts none under this token
+	Age     time.Duration // time since the last renewal or the start of the term, by the leader's boot clock
+	Ended   bool          // the lease holder reports that its copy has ended and will not restart under this lease
 }
 
 // Lease returns the lease of an app. A lease may outlive its app.

@@ -25,7 +25,7 @@ const RepairLevel = 9
 // Release describes the log entries that a release understands.
 type Release struct {
 	Level    uint
-	Features []Feature // other fields have level 0
+	Features []Feature // additions since the first release; fields that none of them lists have level 0
 }
 
 // ThisRelease returns the running release.
@@ -33,9 +33,9 @@ func ThisRelease() Release { return Release{Level: Level, Features: features} }
 
 // AboveLevelError means that a command was not proposed, because it uses a feature that some voter may not understand.
 type AboveLevelError struct {
-	What        string // the field
+	What        string // the field or operation that needs a higher feature level
 	Feature     string // the name that users know; may be empty
-	Needs, Have uint   // levels
+	Needs, Have uint   // the feature level that is required, and the one that is available
 }
 
 func (e *AboveLevelError) Error() string {
@@ -54,7 +54,7 @@ func (r Release) Fits(c Command, level uint) error {
 	if len(above) == 0 {
 		return nil
 	}
-	return above.checkUnset(reflect.ValueOf(c), level)
+	return above.rejectUsedFeatures(reflect.ValueOf(c), level)
 }
 
 // featureByField maps "package.Type.Field" to the feature that added the field.
@@ -73,21 +73,21 @@ func (r Release) fieldsAboveLevel(level uint) featureByField {
 	return above
 }
 
-func (above featureByField) checkUnset(v reflect.Value, level uint) error {
+func (above featureByField) rejectUsedFeatures(v reflect.Value, level uint) error {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return above.checkUnset(v.Elem(), level)
+			return above.rejectUsedFeatures(v.Elem(), level)
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			if err := above.checkUnset(v.Index(i), level); err != nil {
+			if err := above.rejectUsedFeatures(v.Index(i), level); err != nil {
 				return err
 			}
 		}
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
-			if err := above.checkUnset(it.Value(), level); err != nil {
+			if err := above.rejectUsedFeatures(it.Value(), level); err != nil {
 				return err
 			}
 		}
@@ -97,7 +97,7 @@ func (above featureByField) checkUnset(v reflect.Value, level uint) error {
 			if f, ok := above[name]; ok && !v.Field(i).IsZero() {
 				return &AboveLevelError{What: name, Feature: f.Name, Needs: f.Level, Have: level}
 			}
-			if err := above.checkUnset(v.Field(i), level); err != nil {
+			if err := above.rejectUsedFeatures(v.Field(i), level); err != nil {
 				return err
 			}
 		}

@@ -12,8 +12,8 @@ import (
 type Feature struct {
 	// Level is the mesh level that introduced the feature.
 	Level uint
-	// Name is the feature as users know it. It is empty for fields that only go with other
-	// features.
+	// Name is the feature as users know it. It is empty for internal fields, which are set only together with a named
+	// feature.
 	Name string
 	// Fields lists the stored fields that the feature added, each as "package.Type.Field". Fields nested in them are
 	// included.
@@ -41,7 +41,8 @@ var features = []Feature{
 		"topology.Command.SetTransfer", "topology.Command.RecordData", "topology.image.Transfers",
 	}},
 
-	// HostObs.NoServices keeps these apps off hosts, because a host of any level may lack services.
+	// The service features need no usedBy function. A host of any level may lack service addresses, so placement checks
+	// HostObs.NoServices instead.
 	{Level: ServiceLevel, Name: "after", Fields: []string{"intent.App.After"}},
 	{Level: ServiceLevel, Name: "a reference to another app", Fields: []string{"topology.PutIntents.Refers"}},
 	{Level: ServiceLevel, Name: "the service number of a port", Fields: []string{"intent.Port.Service"}},
@@ -108,7 +109,8 @@ var features = []Feature{
 		"topology.Trust.Rotation",
 	}},
 
-	// HostObs.NoImages keeps these apps off hosts, because a host of any level may lack images.
+	// The image features need no usedBy function. A host of any level may be unable to run images, so placement checks
+	// HostObs.NoImages instead.
 	{Level: ImageLevel, Name: "an image", Fields: []string{"intent.Run.Image", "topology.Command.NameImage"}},
 	{Level: ImageLevel, Name: "image_root", Fields: []string{"topology.Command.ImageRoot"}},
 	{Level: ImageLevel, Fields: []string{

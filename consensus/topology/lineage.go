@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Lineage is the identity of a copy's data, and the history of one state of it. The empty Lineage is
-// unknown: earlier releases record none. agent/data/DESIGN.md explains its use.
+// Lineage identifies a copy's data, and records the history that led to one particular state of that data. An empty Lineage
+// means unknown: earlier releases record none. agent/data/DESIGN.md explains its use.
 //
 // Its text is the identity, and then one ":TIMELINE.POSITION" for each timeline, the oldest first.
 // The position is the last state of that timeline that the data includes. It is a string, so that
@@ -43,7 +43,7 @@ type lineageTimeline struct {
 // parse splits a Lineage into its identity and its timelines. It returns no timelines if l is unknown or malformed.
 func (l Lineage) parse() (identity uint64, lines []lineageTimeline) {
 	parts := strings.SplitN(string(l), ":", maxTimelines+1)
-	identity, _ = strconv.ParseUint(parts[0], 16, 64) // the comparison below finds all errors
+	identity, _ = strconv.ParseUint(parts[0], 16, 64) // parse errors are caught below, by re-encoding the result and comparing
 	for _, part := range parts[1:] {
 		name, at, _ := strings.Cut(part, ".")
 		id, _ := strconv.ParseUint(name, 16, 64)
@@ -71,8 +71,8 @@ func lineageOf(identity uint64, lines []lineageTimeline) Lineage {
 // ParseLineage returns text as a Lineage, or the empty (unknown) Lineage if text is malformed.
 func ParseLineage(text string) Lineage { return lineageOf(Lineage(text).parse()) }
 
-// Origin returns the id of the first timeline, which began when the data was empty, or 0 if l is unknown. Data with
-// another identity has another origin, and so does a result of Anew.
+// Origin returns the id of the first timeline, which began when the data was empty, or 0 if l is unknown. The origin differs
+// for unrelated data, and changes when the data starts over (see Anew).
 func (l Lineage) Origin() uint64 {
 	if _, lines := l.parse(); lines != nil {
 		return lines[0].id
@@ -95,7 +95,7 @@ func (l Lineage) Compare(other Lineage) Relation {
 	if lines == nil || otherLines == nil || identity != otherIdentity {
 		return RelationUnrelated
 	}
-	switch older, newer := includesEndOfHistory(otherLines, lines), includesEndOfHistory(lines, otherLines); {
+	switch older, newer := descendsFromOrEquals(otherLines, lines), descendsFromOrEquals(lines, otherLines); {
 	case older && newer:
 		return RelationSame
 	case older:
@@ -106,8 +106,8 @@ func (l Lineage) Compare(other Lineage) Relation {
 	return RelationForked
 }
 
-// includesEndOfHistory reports whether history contains the last state of other.
-func includesEndOfHistory(history, other []lineageTimeline) bool {
+// descendsFromOrEquals reports whether the first history contains the state at which the second one ends.
+func descendsFromOrEquals(history, other []lineageTimeline) bool {
 	last := other[len(other)-1]
 	return slices.ContainsFunc(history, func(t lineageTimeline) bool { return t.id == last.id && t.position >= last.position })
 }
@@ -148,8 +148,8 @@ func (l Lineage) Includes(other Lineage) bool {
 // OneLine reports whether the two states are the same or one descends from the other.
 func (r Relation) OneLine() bool { return r != RelationForked && r != RelationUnrelated }
 
-// Anew returns the Lineage for data that starts over, with the single timeline id. It keeps the identity of l; if l is
-// unknown, id also becomes the identity. A timeline id must never be used twice.
+// Anew returns the Lineage for data that starts over. The result has a single timeline, with the given id. It keeps the
+// identity of l; if l is unknown, id also becomes the identity. A timeline id must never be used twice.
 func (l Lineage) Anew(id uint64) Lineage {
 	identity, lines := l.parse()
 	if lines == nil {
@@ -165,7 +165,7 @@ func (l Lineage) Fork(id uint64) Lineage {
 		return ""
 	}
 	if len(lines) == maxTimelines {
-		lines = slices.Delete(lines, 1, 2) // the first one shows where the data began empty
+		lines = slices.Delete(lines, 1, 2) // drop the second timeline; the first is kept because it identifies the origin
 	}
 	return lineageOf(identity, append(lines, lineageTimeline{id: id}))
 }
@@ -192,11 +192,11 @@ func (l Lineage) withPosition(position func(uint32) uint32) Lineage {
 // CopyLineage is a host's report of the lineage of the data in a copy's directory.
 type CopyLineage struct {
 	Copy    CopyKey `json:"copy"`
-	Data    uint64  `json:"data"`    // Data.ID
-	Lineage Lineage `json:"lineage"` // a result of Begun
+	Data    uint64  `json:"data"`    // ID of the data that the lineage describes
+	Lineage Lineage `json:"lineage"` // the lineage at the start of its current timeline; see Lineage.Begun
 }
 
-func (ed *homeEditor) recordLineages(list []CopyLineage) {
+func (ed *dataLocationEditor) recordLineages(list []CopyLineage) {
 	for _, one := range list {
 		app, ok := ed.state.apps.Get([]byte(one.Copy.App))
 		if !ok {

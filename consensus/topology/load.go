@@ -11,16 +11,16 @@ type Load struct {
 
 // LoadOrder tells a host to load a dump into its running copy.
 type LoadOrder struct {
-	ID      uint64   `json:"id"` // of the one-off
+	ID      uint64   `json:"id"` // id of the one-off command that performs the load
 	Copy    CopyKey  `json:"copy"`
-	Command []string `json:"command"` // reads the dump
+	Command []string `json:"command"` // the command that reads the dump and restores it
 	Load
 }
 
 // LoadResult is the outcome of the last load of a dump into an app.
 type LoadResult struct {
-	Number uint64 `json:"number,omitempty"` // the revision at which it began
-	Why    string `json:"why,omitempty"`    // empty: it has succeeded
+	Number uint64 `json:"number,omitempty"` // the revision at which the load began
+	Why    string `json:"why,omitempty"`    // why the load failed; empty if it succeeded
 }
 
 // LoadStatus describes the last finished load of a dump into an app, and the load in progress.
@@ -66,7 +66,7 @@ func (ed *oneOffEditor) recordDumpLoadResult(o OneOff, why string) {
 	ed.state.apps = insert(ed.state.apps, o.App, newAppEntry(next, e))
 }
 
-// addDumpLoads adds the loads of a host to its assignments.
+// addDumpLoads adds to a host's assignments the database dumps that it must load.
 func (s *State) addDumpLoads(out *HostAssignments) {
 	for _, o := range s.oneOffs {
 		app, _ := s.App(o.App)

@@ -14,7 +14,7 @@ type MaintenanceStep string
 // The operations of a Maintenance.
 const (
 	StepReboot  MaintenanceStep = "reboot"
-	StepUpgrade MaintenanceStep = "upgrade" // of the agent; it moves and stops no copy
+	StepUpgrade MaintenanceStep = "upgrade" // upgrades the agent, without moving or stopping any copy
 )
 
 // HostPhase is how far a Maintenance has come on its current host.
@@ -24,7 +24,7 @@ type HostPhase string
 const (
 	HostMoving    HostPhase = "moving"    // copies, addresses and leadership leave the host
 	HostStopping  HostPhase = "stopping"  // the host stops the copies that stay
-	HostOrdered   HostPhase = "ordered"   // the host carries out the step
+	HostOrdered   HostPhase = "ordered"   // the host has been ordered to reboot or upgrade
 	HostReturning HostPhase = "returning" // the step is done; the host must become healthy, and copies move back
 	HostFinished  HostPhase = "finished"
 )
@@ -70,7 +70,7 @@ type BeginMaintenance struct {
 	Hosts []string        `json:"hosts"`
 	// Timeout is how long each phase of a host may take.
 	Timeout intent.Duration `json:"timeout"`
-	// Version and Packages are those of an upgrade.
+	// Version is the agent version to install, and Packages are its deb or rpm files. Both are set only for an upgrade.
 	Version  string         `json:"version,omitempty"`
 	Packages []AgentPackage `json:"packages,omitempty"`
 }
@@ -86,7 +86,8 @@ type HostProgress struct {
 	Ready map[string]int `json:"ready,omitempty"`
 	// Stop lists the apps whose copies the host keeps stopped until it boots.
 	Stop []string `json:"stop,omitempty"`
-	// Selected lists, as APP.PORT, the ports of the apps in Ready that had a selected copy when the host's turn began.
+	// Selected lists, as APP.PORT, the ports that had a selected copy (such as a database primary) when this host's
+	// maintenance began. It covers only the apps in Ready.
 	Selected []string `json:"selected,omitempty"`
 }
 
@@ -95,25 +96,25 @@ type HostProgress struct {
 type Maintenance struct {
 	BeginMaintenance
 	HostProgress
-	ID      uint64             `json:"id"`    // index at which it began; 0: there was none
-	Era     uint64             `json:"era"`   // in which it began
+	ID      uint64             `json:"id"`    // log index at which the maintenance began; 0 if there has been none
+	Era     uint64             `json:"era"`   // the mesh's era when the maintenance began
 	Since   uint64             `json:"since"` // index of its last change
 	By      string             `json:"by,omitempty"`
-	Done    []string           `json:"done,omitempty"`    // in the order in which they were finished
-	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // empty: it is under way
-	Why     string             `json:"why,omitempty"`     // of the outcome
+	Done    []string           `json:"done,omitempty"`    // finished hosts, in the order in which they finished
+	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // how the maintenance ended; empty while it is under way
+	Why     string             `json:"why,omitempty"`     // reason for the outcome
 }
 
 // SetMaintenance advances or ends a Maintenance. Cancelling a failed Maintenance dismisses its failure.
 type SetMaintenance struct {
 	ID       uint64             `json:"id"`
-	Expect   uint64             `json:"expect,omitempty"` // as Place.Expect
+	Expect   uint64             `json:"expect,omitempty"` // if not 0, the command is rejected unless the state still has this revision
 	Progress HostProgress       `json:"progress"`
 	Outcome  MaintenanceOutcome `json:"outcome,omitempty"`
 	Why      string             `json:"why,omitempty"`
 }
 
-// MaintenanceOrder is the part of a Maintenance in the assignments of its current host.
+// MaintenanceOrder holds the instructions for the host that is currently being rebooted or upgraded.
 type MaintenanceOrder struct {
 	ID       uint64          `json:"id"`
 	Step     MaintenanceStep `json:"step"`
@@ -126,7 +127,7 @@ type MaintenanceOrder struct {
 
 // MaintenanceReport is a host's report on whether it can be rebooted or upgraded, and on its current order.
 type MaintenanceReport struct {
-	Version string `json:"version,omitempty"` // of the agent
+	Version string `json:"version,omitempty"` // version of the host's agent
 	// Boot is an id that changes with each reboot, even if the host is a container. If it is empty, the kernel's boot
 	// id is used.
 	Boot string `json:"boot,omitempty"`
@@ -140,7 +141,8 @@ type MaintenanceReport struct {
 	// Failed is the id of an order that the host could not carry out, and Why the reason.
 	Failed uint64 `json:"failed,omitempty"`
 	Why    string `json:"why,omitempty"`
-	// Behind is set while the host has an order, and its Raft server has not yet received the log up to that order.
+	// Behind is set while the host has a maintenance order, and its Raft server has not yet received the log up to that
+	// order.
 	Behind bool `json:"behind,omitempty"`
 }
 
@@ -187,7 +189,8 @@ func (m Maintenance) orderFor(host string) *MaintenanceOrder {
 	return &MaintenanceOrder{ID: m.ID, Step: m.Step, Phase: m.Phase, Boot: m.Boot, Stop: m.Stop, Version: m.Version, Packages: m.Packages}
 }
 
-// Stops reports whether a host in the given boot keeps the copies of an app stopped. o may be nil.
+// Stops reports whether the order makes the host keep an app's copies stopped. boot is the host's current boot id, because a
+// reboot lifts the stop. o may be nil.
 func (o *MaintenanceOrder) Stops(app, boot string) bool {
 	return o != nil && o.Boot == boot && slices.Contains(o.Stop, app)
 }
@@ -265,7 +268,7 @@ func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
 	case c.Outcome == MaintenanceCancelled:
 		m.Outcome, m.Why = c.Outcome, c.Why
 		if m.Host == "" {
-			m.Host = m.Pending()[0] // the event needs a subject
+			m.Host = m.Pending()[0] // the cancellation event must name a host
 		}
 	case !slices.Contains(m.Pending(), to.Host) || m.Host != "" && m.Host != to.Host:
 		return reject(RejectConflict, "%s host %s: it is not its turn", m.Step, Clip(to.Host))
@@ -293,8 +296,8 @@ func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
 	return nil
 }
 
-// canAdvanceTo reports whether the current host's progress may change to the value to. The phase must not go back, and
-// the boot id must not change.
+// canAdvanceTo reports whether the given progress may follow the current host's stored progress. The phase must not go back,
+// and the boot id must not change.
 func (m Maintenance) canAdvanceTo(to HostProgress) bool {
 	order := []HostPhase{HostMoving, HostStopping, HostOrdered, HostReturning, HostFinished}
 	next := slices.Index(order, to.Phase)

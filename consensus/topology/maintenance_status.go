@@ -4,14 +4,14 @@ import "fmt"
 
 // MaintenancePlan is the preview of a Maintenance.
 type MaintenancePlan struct {
-	Hosts []HostPlan `json:"hosts"`        // in order
-	ID    uint64     `json:"id,omitempty"` // of the maintenance, if it has begun
+	Hosts []HostPlan `json:"hosts"`        // the hosts, in the order in which they would be handled
+	ID    uint64     `json:"id,omitempty"` // id of the maintenance, if it has begun
 }
 
 // HostPlan describes the effect that a Maintenance would have on one host.
 type HostPlan struct {
 	Host    string `json:"host"`
-	Version string `json:"version,omitempty"` // of its agent, now
+	Version string `json:"version,omitempty"` // the version that the host's agent runs now
 	Leader  bool   `json:"leader,omitempty"`
 	// OnlyVoter is set if the host is the only voter, so that the mesh has no leader while it is down.
 	OnlyVoter bool      `json:"only_voter,omitempty"`
@@ -21,16 +21,16 @@ type HostPlan struct {
 
 // MaintenanceStatus is a Maintenance as users see it.
 type MaintenanceStatus struct {
-	ID      uint64             `json:"id"` // 0: there was none
+	ID      uint64             `json:"id"` // 0 if there has been no maintenance
 	Step    MaintenanceStep    `json:"step,omitempty"`
 	Version string             `json:"version,omitempty"`
 	By      string             `json:"by,omitempty"`
 	Done    []string           `json:"done"`
-	Pending []string           `json:"pending"`        // Host is among them
+	Pending []string           `json:"pending"`        // hosts that are not done yet, including the current one
 	Host    string             `json:"host,omitempty"` // the current or next host, or the host at which it ended early
 	Phase   HostPhase          `json:"phase,omitempty"`
-	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // empty: it is under way
-	Why     string             `json:"why,omitempty"`     // of the outcome, or what it waits for
+	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // how the maintenance ended; empty while it is under way
+	Why     string             `json:"why,omitempty"`     // reason for the outcome, or what the maintenance is waiting for
 }
 
 // Active reports whether the maintenance is under way.

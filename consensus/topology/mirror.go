@@ -12,16 +12,16 @@ import (
 // backups of the mirror.
 type Holder struct {
 	Host string `json:"host"`
-	ID   uint64 `json:"id"` // index at which the host became a holder; it names the mirror there
+	ID   uint64 `json:"id"` // log index at which the host was chosen; identifies the mirror on that host
 }
 
 // MaxHolders limits the mirror holders of a copy, including those that are being replaced.
 const MaxHolders = 2*intent.MaxMirrors + 1
 
-// SetHolders sets the holders of a copy's data. A host that is a holder already keeps its mirror.
+// SetHolders sets which hosts keep a mirror of a copy's data. A listed host that already has a mirror keeps it.
 type SetHolders struct {
 	Copy  CopyKey  `json:"copy"`
-	Data  uint64   `json:"data"` // Data.ID for which they were chosen
+	Data  uint64   `json:"data"` // ID of the data for which the hosts were chosen
 	Hosts []string `json:"hosts,omitempty"`
 }
 
@@ -39,39 +39,40 @@ type MirrorOrder struct {
 	Data    Data          `json:"data"`
 	Holder  Holder        `json:"holder"`
 	Mirror  intent.Mirror `json:"mirror"`
-	Volumes []string      `json:"volumes"`           // intent.App.VolumeDirs
-	LossAt  int64         `json:"loss_at,omitempty"` // Home.LossAt, for a mirror or a home without a Lineage
+	Volumes []string      `json:"volumes"`           // directories of the copy's volumes, from intent.App.VolumeDirs
+	LossAt  int64         `json:"loss_at,omitempty"` // when the copy's last loss of writes was recorded; used where a lineage is unknown
 	Place   DataPlace     `json:"place,omitzero"`
 	// Borrows is set if the copy also mounts volumes from another copy's directory, so that its own directory may be
 	// empty.
 	Borrows bool `json:"borrows,omitempty"`
 
-	// Backup is set if this holder makes the backups. Requested is Home.Requested.
+	// Backup is set if the mirror's host also makes the backups. Requested is the log index of the latest request for a
+	// backup.
 	Backup    intent.Backup `json:"backup,omitzero"`
 	Requested uint64        `json:"requested,omitempty"`
 }
 
-// MirrorObs is a mirror as its holder reports it.
+// MirrorObs is the state of a mirror, as the host that keeps it reports it.
 type MirrorObs struct {
 	Copy CopyKey `json:"copy"`
-	ID   uint64  `json:"id"` // Holder.ID
-	// Taken is the time up to which the mirror has all writes, in Unix milliseconds by the home's clock. It is 0 until
-	// the first sync round completes. Serial is the Checkpoint.Serial of the home at that time; only earlier releases
-	// use it.
+	ID   uint64  `json:"id"` // identifies the mirror; equals Holder.ID
+	// Taken is the time up to which the mirror has all writes, in Unix milliseconds by the clock of the copy's host. It is 0
+	// until the first sync round completes. Serial is the copy's Checkpoint.Serial at that time; only earlier releases use
+	// it.
 	Taken   int64  `json:"taken,omitempty"`
 	Serial  uint64 `json:"serial,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
-	PauseMS int64  `json:"pause_ms,omitempty"` // of the last round
+	PauseMS int64  `json:"pause_ms,omitempty"` // how long the last sync round paused the copy
 	TookMS  int64  `json:"took_ms,omitempty"`
-	Done    int64  `json:"done,omitempty"` // bytes of the first round, while it runs
+	Done    int64  `json:"done,omitempty"` // bytes copied so far, while the first sync round runs
 	Total   int64  `json:"total,omitempty"`
-	Why     string `json:"why,omitempty"`     // why rounds fail
-	Full    bool   `json:"full,omitempty"`    // rounds fail because the holder lacks free space
-	Failing int64  `json:"failing,omitempty"` // since when Why is set, in Unix milliseconds
+	Why     string `json:"why,omitempty"`     // why syncing the mirror fails
+	Full    bool   `json:"full,omitempty"`    // whether syncing fails because the mirror's host lacks free space
+	Failing int64  `json:"failing,omitempty"` // when syncing began to fail, in Unix milliseconds
 
 	Lineage Lineage `json:"lineage,omitempty"`
-	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are empty at the home, while the mirror keeps their last files
-	Served  int64   `json:"served,omitempty"`  // the last CopyRest.Since for which a round has ended
+	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are now empty on the copy's host; the mirror keeps their last files
+	Served  int64   `json:"served,omitempty"`  // start (CopyRest.Since) of the last idle period whose final sync round has ended
 	// LongPauseMS is how long the last sync round had to pause the copy. It is set only while pauses exceed half of
 	// max_pause.
 	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
@@ -83,27 +84,27 @@ type MirrorObs struct {
 // sync round.
 type CopyRest struct {
 	Copy  CopyKey `json:"copy"`
-	Since int64   `json:"since"` // Unix milliseconds by the home's clock
+	Since int64   `json:"since"` // start of the idle period, in Unix milliseconds by the clock of the copy's host
 }
 
 // BackupObs is the state of a copy's backups, as the host that makes them reports it.
 type BackupObs struct {
-	Snapshot string `json:"snapshot,omitempty"` // restic's id of the last one
-	Taken    int64  `json:"taken,omitempty"`    // the time of its content, as MirrorObs.Taken
-	Served   uint64 `json:"served,omitempty"`   // the last BackupOrder.Requested whose attempt has ended
+	Snapshot string `json:"snapshot,omitempty"` // restic's id of the last backup
+	Taken    int64  `json:"taken,omitempty"`    // time of the data in the last backup, in Unix milliseconds
+	Served   uint64 `json:"served,omitempty"`   // log index of the last backup request whose attempt has ended
 	Running  bool   `json:"running,omitempty"`
-	Done     int64  `json:"done,omitempty"` // bytes, while one runs
+	Done     int64  `json:"done,omitempty"` // bytes processed so far by the running backup
 	Total    int64  `json:"total,omitempty"`
 	Why      string `json:"why,omitempty"`     // why the last attempt failed
-	Failing  int64  `json:"failing,omitempty"` // as in MirrorObs
+	Failing  int64  `json:"failing,omitempty"` // when backups began to fail, in Unix milliseconds
 	// Database names a file that looks like a database file, if the last backup read files that were in use.
 	Database string `json:"database,omitempty"`
 	// Vanished describes the files that were removed or renamed during the last backup, and are missing from it.
 	Vanished string `json:"vanished,omitempty"`
 }
 
-// mirrorOrders returns an order for each mirror of each copy of the app. A backup that runs on the home gets an order
-// without a holder.
+// mirrorOrders returns an order for each mirror of each copy of the app. A backup that runs on the copy's own host also gets
+// an order, with an empty Holder.
 func (a App) mirrorOrders() (list []MirrorOrder) {
 	mirror, mirrored := a.Spec.Mirror()
 	backup, saved := a.Spec.Backup()
@@ -160,7 +161,7 @@ func (x mirrorIndex) ordersOf(host string) (list []MirrorOrder) {
 	return list
 }
 
-// BacksUp reports whether backups are made of the copy with home h. Shared volumes, and the single dump of an app with
+// BacksUp reports whether backups are made of the copy that h belongs to. Shared volumes, and the single dump of an app with
 // peers, are backed up only as copy 0.
 func (a App) BacksUp(h Home) bool {
 	_, saved := a.Spec.Backup()
@@ -172,9 +173,10 @@ func (a App) HasFiles(h Home) bool {
 	return h.N == 0 || slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared })
 }
 
-// mirrorOrders returns the host's mirror orders, and fills in the fields that levels after 7 added. The index omits those
-// fields, because voters of all releases must mark the same hosts as changed.
-func (h assignmentSelector) mirrorOrders() []MirrorOrder {
+// mirrorOrders returns the host's mirror orders, and fills in the fields that were added after feature level 7. mirrorIndex
+// omits those fields, because its entries decide which hosts are marked as changed, and voters of all releases must agree on
+// that.
+func (h hostAssignmentBuilder) mirrorOrders() []MirrorOrder {
 	list := slices.DeleteFunc(h.state.mirrors.ordersOf(h.host), func(o MirrorOrder) bool { return o.Holder == Holder{} })
 	if len(list) == 0 {
 		return nil
@@ -183,7 +185,7 @@ func (h assignmentSelector) mirrorOrders() []MirrorOrder {
 	for i, o := range list {
 		app, _ := h.state.App(o.Copy.App)
 		home, _ := app.Home(o.Copy.N)
-		list[i].LossAt, list[i].Place = home.LossAt, h.state.dataSaveOrderOf(app)
+		list[i].LossAt, list[i].Place = home.LossAt, h.state.backupOrderPositionOf(app)
 		for _, v := range app.Spec.Volumes { // order does not matter
 			list[i].Borrows = list[i].Borrows || v.From != "" || v.Shared && home.N > 0
 		}
@@ -209,7 +211,7 @@ func (t *txn) updateMirrorIndex(before *State, name string) {
 	}
 }
 
-func (ed *homeEditor) setHolders(c SetHolders) *Rejected {
+func (ed *dataLocationEditor) setMirrorHosts(c SetHolders) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.Copy.App))
 	if !ok {
 		return unknownApp("mirror", c.Copy.App)
@@ -250,8 +252,8 @@ func (h Home) Holder(host string) (Holder, bool) {
 	return h.Holders[i], true
 }
 
-// holdersExcept returns the holders of h without the one on the given host.
-func (h Home) holdersExcept(host string) (list []Holder) {
+// mirrorHostsExcept returns the hosts that keep a mirror of the copy, except the given host.
+func (h Home) mirrorHostsExcept(host string) (list []Holder) {
 	for _, x := range h.Holders {
 		if x.Host != host {
 			list = append(list, x)
@@ -260,8 +262,8 @@ func (h Home) holdersExcept(host string) (list []Holder) {
 	return list
 }
 
-// withoutHolders returns homes without their holders.
-func withoutHolders(homes []Home) []Home {
+// withoutMirrorHosts returns a copy of homes in which each list of mirror hosts is cleared.
+func withoutMirrorHosts(homes []Home) []Home {
 	homes = slices.Clone(homes)
 	for i := range homes {
 		homes[i].Holders = nil
@@ -269,18 +271,18 @@ func withoutHolders(homes []Home) []Home {
 	return homes
 }
 
-// forgetHolder drops a removed host from the holders of all copies.
-func (ed *homeEditor) forgetHolder(host string) {
+// forgetMirrorHost drops a removed host from every copy's list of mirror hosts.
+func (ed *dataLocationEditor) forgetMirrorHost(host string) {
 	for _, o := range ed.state.mirrors.ordersOf(host) {
 		e, _ := ed.state.apps.Get([]byte(o.Copy.App))
 		if h, ok := e.Home(o.Copy.N); ok && o.Holder.Host == host {
-			h.Holders = h.holdersExcept(host)
+			h.Holders = h.mirrorHostsExcept(host)
 			ed.setHomes(e, e.withHome(h))
 		}
 	}
 }
 
-func (ed *homeEditor) requestBackup(c RequestBackup) *Rejected {
+func (ed *dataLocationEditor) requestBackup(c RequestBackup) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("back up", c.App)

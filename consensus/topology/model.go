@@ -50,10 +50,10 @@ func (k *CopyKey) UnmarshalText(text []byte) error {
 
 // App is a declared app as stored.
 type App struct {
-	Spec     intent.App `json:"spec"`    // as last applied
-	Version  string     `json:"version"` // of Spec
+	Spec     intent.App `json:"spec"`    // the specification as last applied
+	Version  string     `json:"version"` // the version name of Spec
 	Set      string     `json:"set,omitempty"`
-	Created  uint64     `json:"created"`  // index at which it was declared first; a restore brings it back
+	Created  uint64     `json:"created"`  // log index of the first declaration; a restore takes it from the snapshot
 	Modified uint64     `json:"modified"` // index of a user's last change of Spec, Set or Stopped, or of a retry
 
 	// Versions holds every version that a placement still names, the current
@@ -64,13 +64,13 @@ type App struct {
 	Stable string `json:"stable,omitempty"`
 
 	Stopped       bool    `json:"stopped,omitempty"`
-	StoppedCopies []int   `json:"stopped_copies,omitempty"` // stopped one by one; sorted
-	RestartAt     uint64  `json:"restart_at,omitempty"`     // copies of an earlier generation are due for a restart
+	StoppedCopies []int   `json:"stopped_copies,omitempty"` // sorted numbers of the copies that were stopped individually
+	RestartAt     uint64  `json:"restart_at,omitempty"`     // log index of the last restart request; copies started before it must restart
 	Rollout       Rollout `json:"rollout,omitzero"`
-	Job           Job     `json:"job,omitzero"` // of kinds once and schedule
+	Job           Job     `json:"job,omitzero"` // the runs of a one-shot or scheduled app
 
-	// AwaitsData is set with Stopped while a client copies the first files into volumes. The copies
-	// are placed, so that they have homes. A start of the app clears it.
+	// AwaitsData is set, together with Stopped, while a client copies the first files into volumes. The stopped copies are
+	// still placed, so that each has a host for its data. Starting the app clears the flag.
 	AwaitsData bool `json:"awaits_data,omitempty"`
 
 	// History lists the last versions that users applied, oldest first. It has at most MaxHistory entries.
@@ -110,9 +110,8 @@ type Placement struct {
 	Ports      map[string]int `json:"ports,omitempty"`
 	Generation uint64         `json:"generation"`        // set by Apply: index at which the copy was last placed, updated or (re)started
 	Stopped    bool           `json:"stopped,omitempty"` // set by Apply: the host keeps it stopped
-	// Leaving says why the copy must go to another host. It is first stopped
-	// here, and placed there only when its host has reported it gone, so that
-	// a move never makes one copy too many.
+	// Leaving says why the copy must go to another host. The copy is placed on the new host only after the old host has
+	// reported it gone, so that a move never creates an extra copy.
 	Leaving string `json:"leaving,omitempty"`
 	// Surge marks a copy beyond the count, which exists while a rollout needs it. Assignments
 	// omit the mark.
@@ -131,9 +130,9 @@ type Placement struct {
 	// Goal is the host to which a user moves a copy without volumes. The copy leaves as in a
 	// drain.
 	Goal string `json:"goal,omitempty"`
-	// Reload is set by Apply if the process of an earlier generation can continue as this one.
+	// Reload is set by Apply if the running process can take on this placement without a restart.
 	Reload Reload `json:"reload,omitzero"`
-	// Cause is the cause of this generation. Apply sets it, and it is used only in events.
+	// Cause is what led to the copy's latest placement, update or restart. Apply sets it, and it is used only in events.
 	Cause Cause `json:"cause,omitzero"`
 }
 
@@ -164,8 +163,8 @@ type Host struct {
 	// HadPairs is set once the host's ingress has received the private key of an issued certificate. Secrets does not
 	// list those keys.
 	HadPairs bool `json:"had_pairs,omitempty"`
-	// Block is the number of the host's /24 in copy_range, from 1; 0: it has none. LinkKey is its
-	// public WireGuard key.
+	// Block is the number of the host's /24 subnet within copy_range, counted from 1, or 0 if it has none. LinkKey is the
+	// host's public WireGuard key.
 	Block   int    `json:"block,omitempty"`
 	LinkKey string `json:"link_key,omitempty"`
 	// Told refers to the latest fact about the host. It is used only in events.

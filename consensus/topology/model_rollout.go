@@ -13,15 +13,15 @@ const MaxHistory = 10
 // Rollout is an app's current or last change: a new version or a restart. A new leader needs
 // nothing else to continue it, because hosts report how long copies have been ready.
 type Rollout struct {
-	Version string  `json:"version,omitempty"` // the version being rolled to: always the app's
+	Version string  `json:"version,omitempty"` // the target version, which always equals App.Version
 	From    string  `json:"from,omitempty"`    // the version that was stable when it began
 	Started uint64  `json:"started,omitempty"` // index of the command that began it
 	Phase   Phase   `json:"phase,omitempty"`
-	Outcome Outcome `json:"outcome,omitempty"` // empty: under way
+	Outcome Outcome `json:"outcome,omitempty"` // how the rollout ended; empty while it is under way
 	// Back is set while the app returns to an earlier version. Such a rollout needs no canary.
 	Back   bool   `json:"back,omitempty"`
 	Failed string `json:"failed,omitempty"` // during a rollback, the version that failed
-	Reason string `json:"reason,omitempty"` // the first failure
+	Reason string `json:"reason,omitempty"` // description of the rollout's first failure
 	// InPlace is set when surge copies have taken the capacity that the regular copies need for the update. The rollout
 	// then continues without surge copies.
 	InPlace bool `json:"in_place,omitempty"`
@@ -45,8 +45,8 @@ const (
 	PhaseRolling  Phase = "rolling"  // the copies are changed, a few at a time
 	PhaseBeside   Phase = "beside"   // blue-green: a second set of copies has to prove the version
 	PhaseSmoke    Phase = "smoke"    // the copies are healthy, the smoke checks run
-	PhaseServing  Phase = "serving"  // blue-green with max_error_rate: the second set gets the requests, the first one stands by
-	PhaseRemoving Phase = "removing" // blue-green: the second set has taken over, the first one goes
+	PhaseServing  Phase = "serving"  // blue-green with max_error_rate: the new copies get the requests, the old stand by
+	PhaseRemoving Phase = "removing" // blue-green: the new copies have taken over, and the old ones are being removed
 )
 
 // Outcome is how a rollout ended.
@@ -56,18 +56,18 @@ type Outcome string
 const (
 	OutcomeDone       Outcome = "done"       // every copy has the version and is healthy
 	OutcomeHeld       Outcome = "held"       // the rollout failed and waits for a user
-	OutcomeRolledBack Outcome = "rolledback" // it failed, and every copy has the version from before and is healthy
-	OutcomeSuperseded Outcome = "superseded" // in a history: another version came before it ended
+	OutcomeRolledBack Outcome = "rolledback" // the rollout failed, and every copy is healthy on the previous version again
+	OutcomeSuperseded Outcome = "superseded" // only in App.History: another version was applied before the rollout ended
 )
 
 // Applied is one entry of an app's history: a version that a user asked for.
 type Applied struct {
 	Version string  `json:"version"`
-	Index   uint64  `json:"index"`             // of the command
+	Index   uint64  `json:"index"`             // log index of the command that applied the version
 	At      int64   `json:"at,omitempty"`      // Unix seconds by the clock of the host that took the command; for display only
-	By      string  `json:"by,omitempty"`      // Command.By
-	Back    bool    `json:"back,omitempty"`    // by a rollback that a user asked for
-	Outcome Outcome `json:"outcome,omitempty"` // empty: under way
+	By      string  `json:"by,omitempty"`      // who requested the change
+	Back    bool    `json:"back,omitempty"`    // whether the entry comes from a rollback that a user requested
+	Outcome Outcome `json:"outcome,omitempty"` // how the rollout ended; empty while it is under way
 	Reason  string  `json:"reason,omitempty"`  // why it failed
 	// Pruned lists the services of the app's Compose project that were pruned while this entry was the last. A rollback
 	// cannot bring them back.
@@ -105,8 +105,9 @@ func (a App) Surges() bool {
 }
 
 // canShareVolumesWithSurge reports whether a surge copy may use the shared volumes of copy 0. The app must opt in with
-// update.order, because a database may share its files only with a reader. No volume's source may change, because that
-// would change the files under the old version, and a rollback would leave them changed.
+// update.order, because a volume that is shared with a reader, such as a database's, may not tolerate a second writer. No
+// volume's source may change, because that would change the files under the old version, and a rollback would leave them
+// changed.
 func (a App) canShareVolumesWithSurge() bool {
 	if a.Spec.Update.Order != intent.OrderStartFirst || a.Spec.PrivateVolume() != "" {
 		return false

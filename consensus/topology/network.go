@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// The links that carry the traffic of copies between hosts.
+// The kinds of tunnel that carry the traffic of copies between hosts.
 const (
 	LinkWireGuard = "wireguard"
 	LinkVXLAN     = "vxlan" // not encrypted
@@ -24,25 +24,26 @@ const (
 	DefaultCopyRange = "10.198.0.0/16"
 	DefaultLinkPort  = 7949
 	MinLinkMTU       = 576
-	MaxLinkMTU       = 1420 // the default
+	MaxLinkMTU       = 1420 // also the default MTU
 
 	blockBits   = 24
-	minCopyBits = 10 // enough blocks for MaxHosts
+	minCopyBits = 10 // shortest prefix of copy_range; it has a /24 block for each of MaxHosts hosts
 )
 
 // NetworkSettings describes the network of copies that have an address of their own. A zero field
 // stands for its default, or in a command for no change.
 type NetworkSettings struct {
-	Range string `json:"range,omitempty"` // copy_range
-	Link  string `json:"link,omitempty"`  // empty until the mesh needs one
-	Port  int    `json:"port,omitempty"`  // link_port
-	MTU   int    `json:"mtu,omitempty"`   // link_mtu: no host's link has a higher MTU
+	Range string `json:"range,omitempty"` // the copy_range setting: the network from which copies get their addresses
+	Link  string `json:"link,omitempty"`  // kind of tunnel between hosts; empty until the mesh needs one
+	Port  int    `json:"port,omitempty"`  // the link_port setting: the tunnel's UDP port
+	MTU   int    `json:"mtu,omitempty"`   // the link_mtu setting: the upper limit for the tunnel's MTU on every host
 }
 
 // SetNetwork changes settings of the network, or the public keys of hosts.
 type SetNetwork struct {
 	Settings NetworkSettings `json:"settings,omitzero"`
-	// First is the link type that the leader proposes. It has no effect if the mesh already has one.
+	// First is the kind of tunnel that the leader proposes as the initial choice. It has no effect if the mesh already has
+	// one.
 	First string    `json:"first,omitempty"`
 	Keys  []LinkKey `json:"keys,omitempty"`
 }
@@ -86,7 +87,7 @@ func (n NetworkSettings) withFallback(o NetworkSettings) NetworkSettings {
 	return NetworkSettings{cmp.Or(n.Range, o.Range), cmp.Or(n.Link, o.Link), cmp.Or(n.Port, o.Port), cmp.Or(n.MTU, o.MTU)}
 }
 
-// Prefix returns Range.
+// Prefix returns the address range of the copies, parsed as a netip.Prefix.
 func (n NetworkSettings) Prefix() netip.Prefix {
 	prefix, _ := netip.ParsePrefix(n.Range) // checked when it was stored
 	return prefix
@@ -95,7 +96,7 @@ func (n NetworkSettings) Prefix() netip.Prefix {
 // Blocks returns the number of address blocks in the range. Each host needs one block.
 func (n NetworkSettings) Blocks() int { return 1 << (blockBits - n.Prefix().Bits()) }
 
-// Block returns the addresses of a Host.Block.
+// Block returns the /24 subnet with the given number, counted from 1 as in Host.Block.
 func (n NetworkSettings) Block(number int) netip.Prefix {
 	return netip.PrefixFrom(ServiceAddr(n.Prefix(), (number-1)<<(32-blockBits)), blockBits)
 }
@@ -255,12 +256,12 @@ type SurvivingNetwork struct {
 
 // adoptNetwork adopts the link type and the address blocks that surviving hosts use, so that running copies keep their
 // addresses. The leader stores the WireGuard keys again later.
-func (ad *recoveryAdopter) adoptNetwork(survivors []Survivor) {
+func (ad *survivorStateMerger) adoptNetwork(survivors []Survivor) {
 	s := ad.state
 	for _, h := range survivors {
 		switch n := h.Network; {
 		case n == nil || n.Settings.Check() != nil:
-		case ad.logState.lastBlock == 0: // the log has missed the first app with a network of its own
+		case ad.logState.lastBlock == 0: // the surviving log ends before any app had a network of its own
 			s.network = n.Settings.withFallback(s.network)
 		default:
 			s.network.Link = cmp.Or(s.network.Link, n.Settings.Link)

@@ -13,7 +13,7 @@ import (
 // The limits of notify declarations.
 const (
 	MaxNotifies = 8
-	MaxAlerts   = 64 // of one declaration
+	MaxAlerts   = 64 // maximum number of alerts for one notify declaration
 )
 
 // Notify is a stored notify declaration, with the alerts that its webhook has received or has yet to receive.
@@ -38,8 +38,8 @@ type Alert struct {
 	Until   int64  `json:"until,omitempty"` // 0 while the trouble lasts
 	Sent    bool   `json:"sent,omitempty"`  // the start of the trouble has been delivered
 
-	Warning bool   `json:"warning,omitempty"` // it is not critical
-	Cause   string `json:"cause,omitempty"`   // the text of the trouble that explains it
+	Warning bool   `json:"warning,omitempty"` // whether the trouble is only a warning, rather than critical
+	Cause   string `json:"cause,omitempty"`   // text of another trouble that is the cause of this one
 }
 
 // Due reports whether the start or the end of the alert has yet to be delivered to the webhook.
@@ -50,8 +50,7 @@ type DeleteNotify struct {
 	Name string `json:"name"`
 }
 
-// RecordAlerts replaces the alerts of a notify declaration. It is rejected unless Expect is its
-// Recorded index.
+// RecordAlerts replaces the alerts of a notify declaration. It is rejected unless Expect equals the stored Notify.Recorded.
 type RecordAlerts struct {
 	Name    string  `json:"name"`
 	Expect  uint64  `json:"expect"`
@@ -59,21 +58,21 @@ type RecordAlerts struct {
 	Failure string  `json:"failure,omitempty"`
 }
 
-// NotifyKey is the key of a notify declaration in PutIntents.Expect, beside the names of apps.
+// NotifyKey returns the key that identifies a notify declaration in the map PutIntents.Expect.
 func NotifyKey(name string) string { return KeyOf(intent.ChangeNotify, name) }
 
-// notifySet holds the notify declarations, sorted by name. States share the slice, so it is replaced and never
+// notifyDeclarations holds the notify declarations, sorted by name. States share the slice, so it is replaced and never
 // modified.
-type notifySet []Notify
+type notifyDeclarations []Notify
 
-func (set notifySet) find(name string) (int, bool) {
+func (set notifyDeclarations) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(set, name, func(n Notify, name string) int { return cmp.Compare(n.Spec.Name, name) })
 }
 
-func everyNotify(Notify) bool { return true }
+func matchAnyNotify(Notify) bool { return true }
 
-// check verifies the invariants of a set from a snapshot.
-func (set notifySet) check() error {
+// check verifies that the notify declarations read from a snapshot have valid names and are sorted.
+func (set notifyDeclarations) check() error {
 	for i, n := range set {
 		if err := intent.CheckName(n.Spec.Name); err != nil {
 			return fmt.Errorf("notify: %w", err)
@@ -106,8 +105,8 @@ func NotifiesUsing(s *State, secret string) (names []string) {
 	return names
 }
 
-// Repeats reports whether another notify, whose name sorts earlier, sends the same messages to the same webhook. In
-// that case only the other notify sends them.
+// Repeats reports whether another notify declaration, whose name sorts earlier, sends the same messages to the same webhook.
+// In that case only the other declaration sends them.
 func (n Notify) Repeats(s *State) bool {
 	return slices.ContainsFunc(s.notifies, func(other Notify) bool {
 		spec := other.Spec
@@ -116,8 +115,8 @@ func (n Notify) Repeats(s *State) bool {
 	})
 }
 
-// Unguarded returns a warning if changes remove the last mesh-wide notify, and another if they remove the last target
-// that backs up the mesh itself.
+// Unguarded returns a warning if the given changes remove the last mesh-wide notify declaration, and another if they remove
+// the last target that backs up the mesh itself.
 func Unguarded(s *State, changes []intent.Change) (warnings []string) {
 	var notifies, backups struct{ goes, stays bool }
 	has := func(op, kind, name string) bool {
@@ -148,8 +147,8 @@ func UnknownNotify(verb, name string) *Rejected {
 	return reject(RejectUnknown, "%s notify %q: there is no such declaration (ganglion show)", verb, Clip(name))
 }
 
-// checkNotifySecret rejects the deletion of a secret that holds the URL or the headers of a webhook.
-func checkNotifySecret(s *State, secret string) *Rejected {
+// checkSecretUnusedByWebhooks rejects the deletion of a secret that holds the URL or the headers of a webhook.
+func checkSecretUnusedByWebhooks(s *State, secret string) *Rejected {
 	if names := NotifiesUsing(s, secret); len(names) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by notify %s; change or delete that declaration first", secret, strings.Join(names, ", "))
 	}
@@ -162,7 +161,8 @@ type notifyEditor struct {
 	tx    *txn
 }
 
-// store stores the notify declarations of an apply. With Prune it also deletes the others of the apply's set.
+// store stores the notify declarations of a PutIntents command. With c.Prune it also deletes those of c.Set that the command
+// does not name.
 func (ed notifyEditor) store(c PutIntents) *Rejected {
 	var list []Notify
 	for _, spec := range c.Intents.Notifies {
@@ -187,7 +187,7 @@ func (ed notifyEditor) replaceDeclarations(list []Notify, shouldDelete func(Noti
 
 	for _, n := range ed.state.notifies {
 		if !named[n.Spec.Name] && shouldDelete(n) {
-			_ = ed.delete(DeleteNotify{n.Spec.Name}) // it exists
+			_ = ed.delete(DeleteNotify{n.Spec.Name}) // cannot fail, because the declaration exists
 		}
 	}
 	if n := len(ed.state.notifies); n > MaxNotifies {
@@ -221,7 +221,7 @@ func (ed notifyEditor) put(spec intent.Notify, set string) *Rejected {
 			n.Alerts[i].Sent = false
 		}
 	}
-	if spec.Level != intent.NotifyWarning { // drop warnings without reporting an end, because they have not ended
+	if spec.Level != intent.NotifyWarning { // warnings are no longer wanted; drop them without reporting them as ended
 		n.Alerts = slices.DeleteFunc(slices.Clone(n.Alerts), func(a Alert) bool { return a.Warning })
 	}
 

@@ -14,15 +14,15 @@ type Observations struct {
 	// Settled is true once every live host has reported to this leader, or the time allowed for that has passed. Until
 	// then, the planner places no copies.
 	Settled bool
-	// GateShut is the last Decision.GateShut, and CalmFor is how long Decision.Calm has been true without a break. The
-	// failure gate, which stops failover when many hosts fail, shuts at once and opens after two calm minutes.
-	// Followers track both values with Gate, and continue from them when they become leader.
+	// GateShut is set if the last decision found the failure gate shut. The gate stops failover as soon as many hosts fail,
+	// and reopens after two calm minutes. CalmFor is how long Decision.Calm has been true without a break. Followers track
+	// both values with Gate, and continue from them when they become leader.
 	GateShut bool
 	CalmFor  time.Duration
 	// Leases holds the observation of each lease, by app. A missing lease counts as just
 	// renewed.
 	Leases map[string]LeaseObs
-	Timers Timers // for the leases to grant; zero: the defaults
+	Timers Timers // timers for newly granted leases; zero means the defaults
 	// Waited holds, for each index in State.Waits, a lower bound on how long that rollout has waited. A missing entry
 	// counts as 0.
 	Waited map[uint64]time.Duration
@@ -41,7 +41,7 @@ type Observations struct {
 	// Spent holds, for each index in State.SpentChanges, a lower bound on the time since that change by a live program.
 	// A missing entry counts as 0.
 	Spent map[uint64]time.Duration `json:"-"`
-	// Maintained is the minimum time since the last change of State.Maintenance or the last freeze.
+	// Maintained is a lower bound on the time since State.Maintenance last changed, or since the last freeze.
 	Maintained time.Duration `json:"-"`
 	// Voters holds, by host, whether each voter answers the leader.
 	Voters map[string]bool `json:"-"`
@@ -54,14 +54,14 @@ type Observations struct {
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and its ReportAge counts from
 // the start of the leader's term. Ages use the leader's monotonic clock.
 type HostObs struct {
-	Alive     bool          // by gossip
+	Alive     bool          // whether gossip lists the host as alive
 	Suspect   bool          // gossip suspects a failure
-	Hung      bool          // not Alive, but its kernel accepts connections: the agent hangs and copies run on
-	Asking    bool          // the probe for Hung is under way
+	Hung      bool          // gossip has lost the host, but its kernel still answers: only the agent hangs
+	Asking    bool          // whether the probe that detects a hung agent is still running
 	Left      bool          // the host left gossip deliberately
 	DownFor   time.Duration // how long gossip has listed it as failed or left, also before this leader's term
 	Reported  bool          // whether it has reported to this leader at all
-	ReportAge time.Duration // since its last report or the start of this term; scaled to a two-second heartbeat
+	ReportAge time.Duration // time since the last report or the term's start, scaled to a 2 s heartbeat interval
 	Labels    map[string]string
 	CPU       float64 // cores
 	Memory    int64   // bytes
@@ -106,11 +106,11 @@ type HostObs struct {
 	OwnLabels map[string]string `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
 	Restic bool `json:"-"`
-	// Maintenance is nil for an agent of an earlier release.
+	// Maintenance reports whether the host can be rebooted or upgraded. It is nil for an agent of an earlier release.
 	Maintenance *MaintenanceReport `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
-	// Checkpoints holds the host's data checkpoints that have not yet come back in its assignments.
+	// Checkpoints holds the data checkpoints that the host has made, and that its assignments do not yet show as stored.
 	Checkpoints []CopyCheckpoint `json:"-"`
 	// Lineages holds the history of each copy's data on the host. Rests lists the copies whose data is not being
 	// written.
@@ -126,13 +126,14 @@ type HostObs struct {
 	Backups map[CopyKey]BackupObs `json:"-"`
 	// Ingress reports whether the host's ingress answers requests.
 	Ingress bool `json:"-"`
-	// Trials holds the request counts of the host's ingress, for each app whose App.CountsErrors is true.
+	// Trials holds the request counts of the host's ingress, for each app whose rollout is judged by its error rate; see
+	// App.CountsErrors.
 	Trials map[string]TrialObs `json:"-"`
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.
 	WellFor time.Duration
 	Slice   uint64     // index of the assignments that the last report is based on
-	Stages  []StageObs // of staged reflexes that it has
+	Stages  []StageObs // the host's reports on the reflexes that are being rolled out in stages
 	Wants   []string   // floating addresses that the host is willing to take over, as in Lease.App
 	// OwnsAddress is set if the ingress's floating address is one of the host's own addresses.
 	OwnsAddress bool `json:"-"`
@@ -144,8 +145,8 @@ type HostObs struct {
 // Reports reports whether the host's last report is recent enough to describe it now.
 func (o HostObs) Reports() bool { return o.Reported && o.ReportAge < MissedReport }
 
-// Runs returns a copy as the host has it now. It reports false if the host lacks the copy, or if the
-// host's state is unknown: Copies then holds an old report.
+// Runs returns the current state of a copy on the host. The second result is false if the host lacks the copy, or if the
+// host is not alive and reporting, so that its last report may be stale.
 func (o HostObs) Runs(key CopyKey) (CopyObs, bool) {
 	if c, ok := o.Copies[key]; ok && o.Alive && o.Reports() {
 		return c, true
@@ -166,13 +167,13 @@ const (
 // reported as stopped.
 type CopyObs struct {
 	Version    string
-	Generation uint64 // of the placement that the copy runs, or is being brought to
+	Generation uint64 // generation of the placement that the copy runs or is switching to
 	State      CopyState
 	Ready      bool
 	ReadyFor   time.Duration
-	UnreadyFor time.Duration // since last ready, or since work began; 0 if unknown: Age is used, so a short lapse may look like a failed start
-	Age        time.Duration // since the host first worked on this generation
-	BestReady  time.Duration // its longest stretch of being ready, the present one included; 0: not known
+	UnreadyFor time.Duration // time since the copy was last ready or began starting; if 0, Age is used, so a brief lapse may look like a failed start
+	Age        time.Duration // time since the host began working on this generation
+	BestReady  time.Duration // the longest time that the copy has stayed ready, up to now; 0 if unknown
 	Failed     bool          // this generation cannot work: bad binary, restart limit reached, or unhealthy for too long
 	Why        string
 	// LapsedAfter is how long this generation had been ready before it exited or failed its
@@ -181,24 +182,24 @@ type CopyObs struct {
 	LapsedWhy   string
 	Done        uint64 // the last generation that ran to completion; 0: none
 
-	Smoke    uint64     // Assignment.Smoke of the last smoke checks that began; 0: none
-	SmokeEnd SmokeState // their outcome; empty while they run
-	SmokeWhy string     // why they failed
+	Smoke    uint64     // id (Assignment.Smoke) of the latest run of smoke checks; 0 if none began
+	SmokeEnd SmokeState // outcome of the smoke checks; empty while they run
+	SmokeWhy string     // why the smoke checks failed
 
-	Restarts int // within the generation
+	Restarts int // number of restarts within this generation
 	// SlowStart is set while a copy that may be migrating data keeps running, although a check has failed too often.
 	SlowStart bool `json:"-"`
 	// Selected holds the ports for which a check has selected this copy. It is empty unless the copy is ready.
 	Selected Selection `json:"-"`
 
 	// The fields below are used only for status output.
-	Crashes int `json:"-"` // see CopyStatus
+	Crashes int `json:"-"` // number of recent exits and restarts after failed checks; see CopyStatus.Crashes
 	// LoadFailed is set while the copy is down, because the command that loads its dump has failed.
 	LoadFailed bool `json:"-"`
 	Loading    bool `json:"-"` // the copy has yet to load its dump, and must get no clients
 	Pid        int
 	Since      time.Time
-	Addr       netip.Addr `json:"-"` // of a copy with a network of its own
+	Addr       netip.Addr `json:"-"` // the copy's IP address, if it has a network of its own
 	// OutOfMemory and MemoryLimit describe the last kill for lack of memory; see CopyStatus.
 	OutOfMemory bool  `json:"-"`
 	MemoryLimit int64 `json:"-"`
@@ -246,7 +247,7 @@ func (o CopyObs) Completed(generation uint64) bool {
 type StageObs struct {
 	Rule    string `json:"rule"`
 	Begun   uint64 `json:"begun"`
-	Has     bool   `json:"has,omitempty"`     // the host has a target of the reflex
+	Has     bool   `json:"has,omitempty"`     // whether the host has anything that the reflex applies to
 	Trouble string `json:"trouble,omitempty"` // the problem with the reflex on this host
 	// Repairing is set from just before a local repair until a minute after it. The host reports this because the Raft
 	// log does not record local repairs.

@@ -25,11 +25,11 @@ type OneOff struct {
 type EndOneOff struct {
 	ID   uint64 `json:"id"`
 	Host string `json:"host"`
-	// Result is the outcome of a backup verification or of a dump load. It is nil if the one-off was abandoned.
+	// Result is the outcome of a backup verification or of a dump load. It is nil if that work was abandoned.
 	Result *ProofResult `json:"result,omitempty"`
 }
 
-// OneOffOrder is a one-off as its host gets it. The assignment has the declared version of the app.
+// OneOffOrder tells a host to run a one-off command. Its Assignment uses the app's currently declared version.
 type OneOffOrder struct {
 	ID         uint64     `json:"id"`
 	Assignment Assignment `json:"assignment"`
@@ -47,7 +47,7 @@ func (o OneOff) copyKey() CopyKey { return CopyKey{App: o.App, N: o.N} }
 type oneOffEditor struct {
 	state *State
 	tx    *txn
-	homes *homeEditor
+	homes *dataLocationEditor
 }
 
 func (ed *oneOffEditor) begin(o OneOff) *Rejected {
@@ -63,8 +63,8 @@ func (ed *oneOffEditor) begin(o OneOff) *Rejected {
 		ed.endMatching(func(earlier OneOff) bool { return earlier.Proof && earlier.copyKey() == o.copyKey() })
 	} else {
 		p := ed.state.placementFor(o)
-		ed.homes.recordHome(p, nil)
-		ed.homes.ensureVolumeOwnersHaveHomes(p)
+		ed.homes.recordDataHost(p, nil)
+		ed.homes.assignHostToVolumeOwners(p)
 	}
 	ed.state.oneOffs = append(slices.Clone(ed.state.oneOffs), o)
 	ed.tx.changedHosts[o.Host], ed.tx.changed = true, true
@@ -116,7 +116,8 @@ func (ed *oneOffEditor) endMatching(matches func(OneOff) bool) {
 	ed.state.oneOffs = kept
 }
 
-// oneOffsOn returns a placement for each one-off of a host. Its generation is the ID.
+// oneOffsOn returns a placement for each one-off command on a host, except for dump loads. The placement's Generation is the
+// one-off's ID.
 func (s *State) oneOffsOn(host string) (list []Placement) {
 	for _, o := range s.oneOffs {
 		if _, ok := s.apps.Get([]byte(o.App)); ok && o.Host == host && !o.Loads() {
@@ -132,7 +133,7 @@ func (s *State) placementFor(o OneOff) Placement {
 	app, _ := s.App(o.App)
 	placed, _ := s.Placement(o.copyKey())
 	p := Placement{App: o.App, N: o.N, Host: o.Host, Version: app.Version, Generation: o.ID, Ports: map[string]int{}}
-	if o.Proof && app.Stable != "" { // a bad release says nothing about the backup
+	if o.Proof && app.Stable != "" { // verify with the stable version, so that a bad new version cannot fail the test
 		p.Version = app.Stable
 	}
 	for name, port := range app.Versions[p.Version].ListenPorts() {

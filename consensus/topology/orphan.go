@@ -11,18 +11,18 @@ import (
 const (
 	// MaxOrphans is the most orphans that the state keeps; the oldest are dropped.
 	MaxOrphans = 20_000
-	// MaxSwept is the most orphans that one Sweep names.
+	// MaxSwept is the maximum number of orphans in one Sweep command.
 	MaxSwept = 5000
 )
 
-// Orphan is a copy that was unassigned from a host but may still run or start there. It counts as gone once the host
-// sends a report without the copy that is based on assignments of Index or later. Until then the copy is placed on
-// another host only by the rules for lost hosts.
+// Orphan is a copy that was unassigned from a host but may still run or start there. It counts as gone once the host has
+// seen the unassignment (at Index) and no longer reports the copy. Until then the copy is placed on another host only by the
+// rules for lost hosts.
 type Orphan struct {
 	App   string `json:"app"`
 	N     int    `json:"n"`
 	Host  string `json:"host"`
-	Index uint64 `json:"index"` // at which it was taken away
+	Index uint64 `json:"index"` // log index at which the copy was unassigned from the host
 	// Ports and Memory stay reserved until the orphan is gone.
 	Ports  []int `json:"ports,omitempty"`
 	Memory int64 `json:"memory,omitempty"` // bytes
@@ -42,29 +42,29 @@ func (s *State) Orphans() []Orphan { return listValues(s.orphans.tree) }
 
 func orphanKey(k CopyKey, host string) []byte { return append(copyKey(k), host...) }
 
-// orphanSet holds the orphans of a state.
-type orphanSet struct {
+// orphanedCopySet holds the copies that were unassigned from a host but may still run there.
+type orphanedCopySet struct {
 	tree radix.Tree[*Orphan] // by orphanKey
 }
 
-func (o *orphanSet) add(orphan Orphan) {
+func (o *orphanedCopySet) add(orphan Orphan) {
 	o.tree = o.tree.Insert(orphanKey(orphan.Key(), orphan.Host), &orphan)
 }
 
 // dropForReturningCopy deletes the orphan of a copy that returns to the same host. A host runs only one
 // process per copy.
-func (o *orphanSet) dropForReturningCopy(p Placement) {
+func (o *orphanedCopySet) dropForReturningCopy(p Placement) {
 	o.tree = o.tree.Delete(orphanKey(p.Key(), p.Host))
 }
 
-func (o *orphanSet) deleteReported(c Sweep) {
+func (o *orphanedCopySet) deleteConfirmedGone(c Sweep) {
 	for _, orphan := range c.Orphans {
 		o.forget(orphan)
 	}
 }
 
-// forget deletes m, unless a newer orphan of the same copy has replaced it.
-func (o *orphanSet) forget(orphan Orphan) {
+// forget deletes the given orphan, unless a newer orphan of the same copy has replaced it.
+func (o *orphanedCopySet) forget(orphan Orphan) {
 	if orphan.N < 0 || orphan.N >= intent.MaxCopies {
 		return
 	}
@@ -75,7 +75,7 @@ func (o *orphanSet) forget(orphan Orphan) {
 }
 
 // forgetHost deletes the orphans of a removed host.
-func (o *orphanSet) forgetHost(host string) {
+func (o *orphanedCopySet) forgetHost(host string) {
 	for _, orphan := range listValues(o.tree) {
 		if orphan.Host == host {
 			o.forget(orphan)
@@ -84,7 +84,7 @@ func (o *orphanSet) forgetHost(host string) {
 }
 
 // trimToLimit deletes the oldest orphans beyond MaxOrphans.
-func (o *orphanSet) trimToLimit() {
+func (o *orphanedCopySet) trimToLimit() {
 	excess := o.tree.Len() - MaxOrphans
 	if excess <= 0 {
 		return
@@ -97,7 +97,7 @@ func (o *orphanSet) trimToLimit() {
 }
 
 // hasOrphanElsewhere reports whether the copy has an orphan on a host other than p.Host.
-func (o *orphanSet) hasOrphanElsewhere(p Placement) bool {
+func (o *orphanedCopySet) hasOrphanElsewhere(p Placement) bool {
 	for orphan := range entriesOfAppOrHost(o.tree, p.App) {
 		if orphan.N == p.N && orphan.Host != p.Host {
 			return true

@@ -9,7 +9,7 @@ import (
 
 // outbox holds the facts that no leader is known to have published.
 type outbox struct {
-	batches radix.Tree[[]Fact] // by indexKey of the command
+	batches radix.Tree[[]Fact] // the facts of each command, keyed by its log index
 	size    int                // number of facts in batches
 	missed  droppedFacts
 }
@@ -102,7 +102,7 @@ func (o *outbox) load(list []Fact, missed droppedFacts, revision uint64) error {
 			return fmt.Errorf("the fact of index %d is invalid", f.Index)
 		}
 		if last = f; !sameBatch {
-			o.batches = o.batches.Insert(indexKey(f.Index), factsAtFirstIndex(list[i:]))
+			o.batches = o.batches.Insert(indexKey(f.Index), factsOfFirstCommand(list[i:]))
 		}
 	}
 
@@ -112,8 +112,8 @@ func (o *outbox) load(list []Fact, missed droppedFacts, revision uint64) error {
 	return nil
 }
 
-// factsAtFirstIndex returns the leading facts that share one index.
-func factsAtFirstIndex(list []Fact) []Fact {
+// factsOfFirstCommand returns the leading facts that share one index.
+func factsOfFirstCommand(list []Fact) []Fact {
 	n := 0
 	for n < len(list) && list[n].Index == list[0].Index {
 		n++

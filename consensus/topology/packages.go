@@ -11,8 +11,8 @@ import (
 // Package is the artifact of a kept version of an app. Hosts with copies of the app keep it
 // cached for rollbacks.
 type Package struct {
-	Artifact string `json:"artifact"`         // sha256:…, or https://… with Digest
-	Digest   string `json:"digest,omitempty"` // as intent.Run
+	Artifact string `json:"artifact"`         // a sha256:… digest, or an https:// URL whose digest is in Digest
+	Digest   string `json:"digest,omitempty"` // expected digest of an artifact that is given as a URL
 	Program  string `json:"program"`          // first word of the command
 	// Next is set for the package of the app's current version. Hosts with copies of the app fetch it at once, so that
 	// it is there before any old copy stops.
@@ -26,7 +26,7 @@ type Package struct {
 
 // The kinds of packages that an image consists of.
 const (
-	PackageImage = "image" // its settings and the list of its layers
+	PackageImage = "image" // the package with an image's settings and its list of layers
 	PackageLayer = "layer"
 )
 

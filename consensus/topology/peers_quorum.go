@@ -8,14 +8,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// QuorumStatus describes an app with peers and update.min_ready.
+// QuorumStatus describes how well a clustered app, one with peers and update.min_ready, would survive the loss of a host.
 type QuorumStatus struct {
 	MinReady int `json:"min_ready"`
 	// Crowded names a copy whose host runs so many of the app's copies that losing the host would break min_ready.
 	// CrowdedHost is that host.
 	Crowded     string `json:"crowded,omitempty"`
 	CrowdedHost string `json:"crowded_host,omitempty"`
-	// Spare is a host that can take one more copy without becoming crowded. It is set while a copy is down or crowded.
+	// Spare is a host that can take one more copy without its loss then breaking min_ready. It is set while a copy is down,
+	// or while Crowded is set.
 	Spare string `json:"spare,omitempty"`
 }
 
@@ -28,12 +29,12 @@ type EmptyCause string
 // The values of EmptyCause.
 const (
 	EmptyFirst    EmptyCause = "first"    // the copy founds the cluster with its peers
-	EmptyAdded    EmptyCause = "added"    // a higher count has added it to a cluster that has worked
-	EmptyReplaced EmptyCause = "replaced" // it takes the place of a copy whose data is lost
+	EmptyAdded    EmptyCause = "added"    // the copy was added to a working cluster by raising the count
+	EmptyReplaced EmptyCause = "replaced" // the copy replaces one whose data is lost
 )
 
 // emptyVolumesCause returns why a copy starts with empty volumes, for Home.Began. old is the copy's former home, or zero.
-func (ed *homeEditor) emptyVolumesCause(app App, old Home) EmptyCause {
+func (ed *dataLocationEditor) emptyVolumesCause(app App, old Home) EmptyCause {
 	isEarlier := func(h Home) bool { return h.Data.ID < ed.tx.index }
 	switch {
 	case ed.state.level < RepairLevel || !app.Spec.HasPeers():
@@ -47,8 +48,8 @@ func (ed *homeEditor) emptyVolumesCause(app App, old Home) EmptyCause {
 	return ""
 }
 
-// EmptyCause returns why the volumes of a copy with peers began empty. A mesh below RepairLevel records no cause, but a
-// copy that has left its data behind must not found a second cluster there either.
+// EmptyCause returns why the volumes of a copy with peers began empty. Below feature level RepairLevel the mesh records no
+// cause, so it is derived from Data.Origin. Otherwise a copy that has left its data behind could start a second cluster.
 func (a Assignment) EmptyCause() EmptyCause {
 	switch {
 	case a.Began != "":

@@ -15,8 +15,8 @@ type WhatIf struct {
 	Put   *PutIntents
 	Lose  []string
 	Drain []string
-	// PutLast delays Put until the simulated mesh has settled without the lost and drained hosts, as if Put reacted to
-	// their loss.
+	// PutLast delays the declarations in Put until the simulated mesh has settled without the lost and drained hosts, as if
+	// they were applied in response to that loss.
 	PutLast bool
 	// Voters lists the current Raft voters. If it is nil, the preview assumes that a quorum remains.
 	Voters []string
@@ -31,14 +31,14 @@ type Preview struct {
 	// Staged lists, by RuleKey, the reflexes that would be rolled out in stages, starting on one host.
 	Staged []string `json:"staged,omitempty"`
 	Rest
-	Held string `json:"held,omitempty"` // why lost hosts keep their copies; see IfRemoved
+	Held string `json:"held,omitempty"` // why the copies of lost hosts would not be moved; see IfRemoved
 	// IfRemoved is the result if an operator removed the hosts in Lose. It is set when the
 	// mesh would not move their copies by itself, as when the failure gate shuts.
 	IfRemoved *Rest `json:"if_removed,omitempty"`
 	// Singletons is how long each singleton may be down when its host is lost.
 	Singletons []Failover `json:"singletons,omitempty"`
-	// RecoverOn maps each copy whose home is lost to a host that could start it from its mirror. If no host could, the
-	// value is the mirror's holder.
+	// RecoverOn maps each copy whose data is on a lost host to a host that could start it from its mirror. If no host could,
+	// the value is the host that keeps the mirror.
 	RecoverOn map[string]string `json:"recover_on,omitempty"`
 	// Data is the stored data of the removed apps, as far as hosts reported it.
 	Data []AppData `json:"data,omitempty"`
@@ -46,7 +46,8 @@ type Preview struct {
 	Left []AppData `json:"left,omitempty"`
 	// Parted lists the volumes whose files apps would no longer see. The apply then needs the user's consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
-	// Groups lists the members of each group that has several apps, at least one of which is in Put.
+	// Groups lists the groups of apps that must share a host. It includes only groups with several members, at least one of
+	// which is being applied.
 	Groups [][]string `json:"groups,omitempty"`
 	// Packages lists the files that differ in changed packages. The client fills it in if it can read both the old and
 	// the new package.
@@ -55,7 +56,7 @@ type Preview struct {
 	Ready []ReadyLeft `json:"ready,omitempty"`
 	// Warnings are likely mistakes in the declarations, one line each.
 	Warnings []string  `json:"warnings,omitempty"`
-	Err      *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
+	Err      *Rejected `json:"-"` // set if the declarations, or a host to lose or drain, would be rejected
 }
 
 // ReadyLeft gives the lowest number of ready copies of an app during an update, not counting surge copies.
@@ -65,7 +66,7 @@ type ReadyLeft struct {
 	Want     int    `json:"want"`
 	Away     int    `json:"away,omitempty"` // copies that are stopped, or have no working host
 	MinReady int    `json:"min_ready,omitempty"`
-	Waits    bool   `json:"waits,omitempty"` // update.min_ready holds the update
+	Waits    bool   `json:"waits,omitempty"` // whether the update must wait because of update.min_ready
 }
 
 func (r ReadyLeft) String() string {
@@ -82,7 +83,7 @@ func (r ReadyLeft) String() string {
 // PackageChange lists the files in which the new package of an app differs from the present one.
 type PackageChange struct {
 	App   string       `json:"app"`
-	Field string       `json:"field,omitempty"` // the source of a file or a volume, as in intent.FieldChange; empty: run.artifact
+	Field string       `json:"field,omitempty"` // path of the file or volume field that names the package; empty for run.artifact
 	Files []FileChange `json:"files"`           // by path
 	More  int          `json:"more,omitempty"`  // further files that differ
 }
@@ -91,8 +92,8 @@ type PackageChange struct {
 type FileChange struct {
 	Op    string   `json:"op"`              // intent.OpAdd, OpChange or OpRemove
 	Path  string   `json:"path"`            // "." for a source that is a single file
-	Note  string   `json:"note,omitempty"`  // a new mode, or why there are no lines
-	Lines []string `json:"lines,omitempty"` // of a unified diff, for a source
+	Note  string   `json:"note,omitempty"`  // the file's new mode, or why no diff is shown
+	Lines []string `json:"lines,omitempty"` // lines of a unified diff; set only for the source of a file or volume
 }
 
 // PartedVolume describes a volume whose files an app would no longer see at their path after a change. The files stay
@@ -100,11 +101,11 @@ type FileChange struct {
 type PartedVolume struct {
 	App       string `json:"app"`
 	Volume    string `json:"volume"`
-	Path      string `json:"path,omitempty"`       // that no longer shows the files; empty: STATE_DIR
-	CoveredBy string `json:"covered_by,omitempty"` // the volume that takes Path
+	Path      string `json:"path,omitempty"`       // the path at which the files would disappear; empty for STATE_DIR
+	CoveredBy string `json:"covered_by,omitempty"` // another volume that would be mounted over Path
 	MovedTo   string `json:"moved_to,omitempty"`   // the path that shows the files after a rollback or restore
-	Copy      string `json:"copy,omitempty"`       // the copy that has the files, if the app becomes a job with another number
-	From      string `json:"from,omitempty"`       // the app or copy whose files Path shows instead
+	Copy      string `json:"copy,omitempty"`       // the copy that has the files, if it is not copy 0 and the app becomes a job
+	From      string `json:"from,omitempty"`       // the app or copy whose files would appear at Path instead
 }
 
 // Loss returns a sentence about the files that the app would no longer see.
@@ -140,16 +141,16 @@ type AppData struct {
 	App   string `json:"app"`
 	Host  string `json:"host"`
 	Bytes int64  `json:"bytes"`          // -1: not known
-	More  bool   `json:"more,omitempty"` // there is more; not all was measured
-	// Kept is the directory on the host in which the data stays until Until, if the app is removed. It is empty if the
-	// host's agent is of an earlier release, which deletes the data at once.
+	More  bool   `json:"more,omitempty"` // whether Bytes is only a lower bound, because not all data was measured
+	// Kept is the directory in which the host keeps the data of a removed app, and Until is when the host deletes it. Kept
+	// is empty if the host's agent is of an earlier release, which deletes the data at once.
 	Kept  string    `json:"kept,omitempty"`
 	Until time.Time `json:"until,omitzero"`
 	// Volume is set if the app has volumes. Their data is always kept; Kept is empty only
 	// until the host has reported the data.
 	Volume bool `json:"volume,omitempty"`
-	// Scratch is set if the data consists of the scratch files of an image. It names the directory that has most of
-	// them.
+	// Scratch is set if the data consists of files that a container wrote outside of its volumes. It names the directory
+	// that has most of them.
 	Scratch string `json:"scratch,omitempty"`
 	// File is set if the data is a writable file of the app that a copy has changed. It is the file's key in
 	// intent.App.Files.
@@ -162,7 +163,7 @@ type Rest struct {
 	Unplaced []Unplaced `json:"unplaced"`
 	Placed   []Placed   `json:"placed"` // copies that have no host now and get one
 	Ended    []Placed   `json:"ended"`  // copies that have a host now and would be removed
-	Down     []Down     `json:"down"`   // copies that stay where nothing can run
+	Down     []Down     `json:"down"`   // copies that stay placed on a host that cannot run them
 	// Stops lists the copies on draining hosts that no other host takes. They are down while
 	// the host is drained.
 	Stops    []Down     `json:"stops,omitempty"`
@@ -179,7 +180,7 @@ type Rest struct {
 // Refusal describes an app that the signing policy or the image policy rejects.
 type Refusal struct {
 	App     string `json:"app"`
-	Package string `json:"package"` // its digest; empty if the reason is image_root
+	Package string `json:"package"` // digest of the rejected package; empty if the image_root setting is the reason
 	Reason  string `json:"reason"`
 }
 
@@ -201,8 +202,8 @@ type Down struct {
 type Capacity struct {
 	Host       string  `json:"host"`
 	State      string  `json:"state"`  // one of the Capacity… states
-	Before     int     `json:"before"` // copies placed on it now
-	Copies     int     `json:"copies"` // copies placed on it then
+	Before     int     `json:"before"` // number of copies on the host now
+	Copies     int     `json:"copies"` // number of copies on the host after the simulated change
 	CPU        float64 `json:"cpu"`    // cores
 	CPUFree    float64 `json:"cpu_free"`
 	Memory     int64   `json:"memory"` // bytes
@@ -214,12 +215,12 @@ type Capacity struct {
 // The states of a host in a preview.
 const (
 	CapacityUp     = "up"
-	CapacityLost   = "lost"   // dead by gossip, or supposed to be
+	CapacityLost   = "lost"   // gossip reports the host dead, or the preview assumes its loss
 	CapacitySilent = "silent" // alive by gossip, but the leader does not hear from it
 	CapacityDrain  = "drain"  // draining or drained
 )
 
-// Changes returns the differences between put and the declared intents.
+// Changes returns the changes that the given PutIntents command would make to the stored declarations.
 func Changes(s *State, put PutIntents) []intent.Change {
 	named := map[string]bool{}
 	for _, key := range KeysOf(put.Intents) {
@@ -240,7 +241,7 @@ func (s *State) Refusals(put PutIntents) (list []Refusal) {
 	for _, spec := range put.Intents.Apps {
 		if why := s.images.Forbidden(spec.Run); why != "" {
 			list = append(list, Refusal{App: spec.Name, Reason: why})
-		} else if refused := s.keyring.refuseUnsigned(spec); refused != nil && s.needsAdmission(spec) {
+		} else if refused := s.keyring.refuseUnsigned(spec); refused != nil && s.needsPolicyCheck(spec) {
 			list = append(list, refused...)
 		}
 	}
@@ -265,8 +266,8 @@ type Failover struct {
 	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
 }
 
-// WithoutPolicies returns the state without required signatures, image_root=off and reflex stages.
-// None of them moves a copy. The result is for previews, and is never stored.
+// WithoutPolicies returns a copy of the state that requires no signatures, lets images run as root, and does not stage
+// reflexes. None of these policies affects placement. The result is for previews, and is never stored.
 func (s *State) WithoutPolicies() *State {
 	open := *s
 	open.keyring.policy.Required, open.images.RootOff = false, false

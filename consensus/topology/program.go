@@ -16,7 +16,7 @@ const (
 	MaxDecisions    = 20        // decisions kept per program
 	MaxLiveChanges  = 100       // changes listed per decision
 	MaxRecord       = 256 << 10 // bytes of LiveDecision.Record
-	maxRecordsBytes = 1 << 20   // of all records of one program
+	maxRecordsBytes = 1 << 20   // maximum total size of one program's decision records
 )
 
 // Program is a stored live program: a user's program that computes the declarations of a set. Unless it is paused, it
@@ -46,23 +46,23 @@ type ProgramSpec struct {
 
 // Pin ties an image or package name to a digest, so that the output of a live program may use that name.
 type Pin struct {
-	Source string              `json:"source"` // see intent.Run.Source
+	Source string              `json:"source"` // the image or package name, in the format of intent.Run.Source
 	Digest string              `json:"digest"`
-	Layers map[string][]string `json:"layers,omitempty"` // of an image
+	Layers map[string][]string `json:"layers,omitempty"` // layer digests, if the pin is for an image
 }
 
 // SpentChange is a change by a live program that still counts against the program's rate limit.
 type SpentChange struct {
 	Index  uint64 `json:"index"`
-	Result string `json:"result,omitempty"` // a hash of the set's intents after it
+	Result string `json:"result,omitempty"` // hash of the program's declarations after the change
 }
 
 // LiveDecision is one change that a program has made to its set.
 type LiveDecision struct {
-	Index      uint64       `json:"index,omitempty"` // set by Apply, as is At
+	Index      uint64       `json:"index,omitempty"` // log index of the decision; Apply sets both Index and At
 	At         int64        `json:"at,omitempty"`    // Unix milliseconds by the proposer's clock; for display
 	Changes    []LiveChange `json:"changes,omitempty"`
-	More       int          `json:"more,omitempty"` // further changes
+	More       int          `json:"more,omitempty"` // number of further changes that Changes does not list
 	ApprovedBy string       `json:"approved_by,omitempty"`
 	// Record holds the program's input and output, as package live encodes them. It is empty if they were too large.
 	Record []byte `json:"record,omitempty"`
@@ -70,12 +70,12 @@ type LiveDecision struct {
 
 // LiveChange is the change of one intent by a program.
 type LiveChange struct {
-	Op      string   `json:"op"`   // of intent.Change
-	Kind    string   `json:"kind"` // likewise
+	Op      string   `json:"op"`   // intent.OpAdd, OpChange or OpRemove
+	Kind    string   `json:"kind"` // kind of declaration, such as intent.ChangeApp
 	Name    string   `json:"name"`
-	From    int      `json:"from,omitempty"` // the count before and after
+	From    int      `json:"from,omitempty"` // From and To are the app's count before and after the change
 	To      int      `json:"to,omitempty"`
-	Fields  []string `json:"fields,omitempty"` // the first few that changed, besides the count
+	Fields  []string `json:"fields,omitempty"` // the first few changed fields, other than the count
 	Because string   `json:"because,omitempty"`
 }
 
@@ -125,7 +125,7 @@ func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	}
 	const advice = "change the program and run ganglion apply --live, or take over with ganglion live pause "
 	for _, key := range keys {
-		if set, _ := s.SetOf(key); owned(set) && !isOffLimitsToPrograms(key) {
+		if set, _ := s.SetOf(key); owned(set) && !isForbiddenToLivePrograms(key) {
 			return reject(RejectConflict, "%s %s: the live program %s owns it; %s%[3]s", verb, key, set, advice)
 		}
 	}
@@ -145,7 +145,7 @@ func (p Program) LastChange(app string) (LiveChange, bool) {
 	return LiveChange{}, false
 }
 
-// Packages returns the executables of the program, and the packages of its pins.
+// Packages returns the program's executables, and the images and packages that it has pinned.
 func (p ProgramSpec) Packages() (list []Package) {
 	for _, digest := range slices.Sorted(maps.Values(p.Binaries)) {
 		list = append(list, Package{Artifact: digest})
@@ -162,8 +162,8 @@ func (p ProgramSpec) Packages() (list []Package) {
 	return list
 }
 
-// StandingPackages returns the packages that the mesh keeps although no app may use them: those of
-// named images and of live programs.
+// StandingPackages returns the packages that the mesh keeps even if no app uses them: those of named images and of live
+// programs.
 func (s *State) StandingPackages() (list []Package) {
 	for _, n := range s.images.Named {
 		list = append(list, n.Packages()...)

@@ -21,10 +21,10 @@ type PutProgram struct {
 type SetProgram struct {
 	Set     string    `json:"set"`
 	Op      ProgramOp `json:"op"`
-	Through uint64    `json:"through,omitempty"` // for ProgramExpire
+	Through uint64    `json:"through,omitempty"` // for ProgramExpire: the log index up to which changes expire
 }
 
-// ProgramOp is the operation of a SetProgram.
+// ProgramOp is the operation of a SetProgram command.
 type ProgramOp string
 
 // The operations on a program.
@@ -32,27 +32,27 @@ const (
 	ProgramPause  ProgramOp = "pause"
 	ProgramResume ProgramOp = "resume"
 	ProgramDelete ProgramOp = "delete"
-	ProgramExpire ProgramOp = "expire" // the changes up to an index no longer count against the limit
+	ProgramExpire ProgramOp = "expire" // stops counting the changes up to a log index against the program's rate limit
 )
 
-// LiveStep marks a PutIntents as a decision of the live program that owns its set.
+// LiveStep marks a PutIntents command as the decision of a live program, rather than a user's apply.
 type LiveStep struct {
 	// After is the Program.Modified index on which the decision is based. The command is rejected if that index has
 	// changed.
 	After    uint64       `json:"after"`
-	Remove   []string     `json:"remove,omitempty"` // keys of intents, as in Expect
-	Result   string       `json:"result,omitempty"` // for SpentChange
+	Remove   []string     `json:"remove,omitempty"` // declarations to delete, by their keys (see KeyOf)
+	Result   string       `json:"result,omitempty"` // hash of the resulting declarations; stored in SpentChange.Result
 	Decision LiveDecision `json:"decision"`
 }
 
-// programEditor stores live programs and their decisions.
-type programEditor struct {
+// liveProgramEditor stores live programs and their decisions.
+type liveProgramEditor struct {
 	state *State
 	tx    *txn
 	apps  *appEditor
 }
 
-func (ed *programEditor) put(c PutProgram) *Rejected {
+func (ed *liveProgramEditor) put(c PutProgram) *Rejected {
 	spec := c.Spec
 	if r := spec.check(); r != nil {
 		return r
@@ -76,13 +76,13 @@ func (ed *programEditor) put(c PutProgram) *Rejected {
 	return nil
 }
 
-func (ed *programEditor) store(p Program) {
+func (ed *liveProgramEditor) store(p Program) {
 	p.Modified = ed.tx.index
 	ed.state.programs, ed.tx.changed = insert(ed.state.programs, p.Set, &p), true
 }
 
-func (ed *programEditor) moveIntentIntoSet(key, set string) {
-	if now, ok := ed.state.SetOf(key); !ok || now != "" || isOffLimitsToPrograms(key) {
+func (ed *liveProgramEditor) moveIntentIntoSet(key, set string) {
+	if now, ok := ed.state.SetOf(key); !ok || now != "" || isForbiddenToLivePrograms(key) {
 		return
 	}
 	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
@@ -114,7 +114,7 @@ func (p ProgramSpec) check() *Rejected {
 	return nil
 }
 
-func (ed *programEditor) set(c SetProgram) *Rejected {
+func (ed *liveProgramEditor) set(c SetProgram) *Rejected {
 	p, ok := ed.state.Program(c.Set)
 	if !ok {
 		return UnknownProgram(string(c.Op), c.Set)
@@ -146,9 +146,9 @@ func UnknownProgram(verb, set string) *Rejected {
 	return reject(RejectUnknown, "%s live program %q: there is none of that name (ganglion live list)", Clip(verb), Clip(set))
 }
 
-// applyDecision applies a PutIntents that a live program has produced. Every voter enforces the program's rate limit,
-// so the limit holds under any leader.
-func (ed *programEditor) applyDecision(c PutIntents) *Rejected {
+// applyDecision applies a PutIntents command that a live program has produced. Every voter enforces the program's rate
+// limit, so the limit holds under any leader.
+func (ed *liveProgramEditor) applyDecision(c PutIntents) *Rejected {
 	step := *c.Live
 	p, ok := ed.state.Program(c.Set)
 	switch {
@@ -163,7 +163,7 @@ func (ed *programEditor) applyDecision(c PutIntents) *Rejected {
 	}
 
 	for _, key := range slices.Concat(KeysOf(c.Intents), step.Remove) {
-		if set, exists := ed.state.SetOf(key); exists && set != p.Set || isOffLimitsToPrograms(key) {
+		if set, exists := ed.state.SetOf(key); exists && set != p.Set || isForbiddenToLivePrograms(key) {
 			return reject(RejectConflict, "run live program %s: %s is not in its set", p.Set, Clip(key))
 		}
 	}
@@ -185,7 +185,7 @@ func (ed *programEditor) applyDecision(c PutIntents) *Rejected {
 	return nil
 }
 
-func (ed *programEditor) deleteIntents(keys []string) {
+func (ed *liveProgramEditor) deleteIntents(keys []string) {
 	for _, key := range keys {
 		if _, exists := ed.state.SetOf(key); !exists {
 			continue
@@ -213,7 +213,7 @@ func appendDecisionWithinLimits(list []LiveDecision, d LiveDecision) []LiveDecis
 
 // restore replaces the live programs with those of a snapshot. Each program keeps its recorded decisions, because they
 // describe the present mesh.
-func (ed *programEditor) restore(saved []Program) *Rejected {
+func (ed *liveProgramEditor) restore(saved []Program) *Rejected {
 	if len(saved) > MaxPrograms {
 		return reject(RejectLimit, "restore: the snapshot has %d live programs, the limit is %d", len(saved), MaxPrograms)
 	}

@@ -14,20 +14,20 @@ import (
 // Proof records the results of the backup verifications of one copy. Times are Unix milliseconds.
 type Proof struct {
 	N     int    `json:"n"`
-	ID    uint64 `json:"id"` // OneOff.ID of the last proof with a result
+	ID    uint64 `json:"id"` // OneOff.ID of the last verification that had a result
 	Tried int64  `json:"tried"`
-	Why   string `json:"why,omitempty"` // why that proof has failed
+	Why   string `json:"why,omitempty"` // why the last verification failed; empty if it passed
 
-	Proved int64       `json:"proved,omitempty"` // the end of the last one that has passed
+	Proved int64       `json:"proved,omitempty"` // when the last successful verification ended
 	Passed ProofResult `json:"passed,omitzero"`
 }
 
 // ProofResult is the outcome of one backup verification.
 type ProofResult struct {
 	Snapshot  string `json:"snapshot,omitempty"`   // restic's id of the backup
-	RestoreMS int64  `json:"restore_ms,omitempty"` // until the scratch copy had passed its checks on all the data
-	FilesOnly string `json:"files_only,omitempty"` // why no scratch copy was started
-	Why       string `json:"why,omitempty"`        // empty: it has passed
+	RestoreMS int64  `json:"restore_ms,omitempty"` // time until the temporary copy had all the data and passed its checks
+	FilesOnly string `json:"files_only,omitempty"` // why only the files were verified, without starting a temporary copy
+	Why       string `json:"why,omitempty"`        // why the verification failed; empty if it passed
 }
 
 // ProofOrder tells a host to verify a backup by restoring it into a scratch copy.
@@ -37,19 +37,19 @@ type ProofOrder struct {
 	// must not touch the copy's real data.
 	Assignment Assignment    `json:"assignment"`
 	Backup     intent.Backup `json:"backup"`
-	Lineage    Lineage       `json:"lineage,omitempty"` // of the copy's present data
+	Lineage    Lineage       `json:"lineage,omitempty"` // lineage of the copy's current data
 }
 
 // ProofStatus is the state of the verification of a copy's backups.
 type ProofStatus struct {
-	RunsOn string `json:"runs_on,omitempty"` // the host of a proof that is under way
-	Number uint64 `json:"number,omitempty"`  // the revision at which the last proof with a result began
+	RunsOn string `json:"runs_on,omitempty"` // the host on which a verification is running now
+	Number uint64 `json:"number,omitempty"`  // the revision at which the last verification with a result began
 
 	// The fields below describe the last verification that passed.
 	Proved    time.Time `json:"proved,omitzero"`
 	Snapshot  string    `json:"snapshot,omitempty"`
 	RestoreMS int64     `json:"restore_ms,omitempty"`
-	FilesOnly string    `json:"files_only,omitempty"` // why it has only restored and compared the files
+	FilesOnly string    `json:"files_only,omitempty"` // why the verification only restored and compared files, without starting a copy
 
 	// The fields below are set if the last verification failed.
 	Failed time.Time `json:"failed,omitzero"`

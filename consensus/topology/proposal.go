@@ -12,19 +12,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lending"
 )
 
-// Proposal returns c with the values that only the proposer may compute. Releases may compute
-// them differently, and voters must not diverge.
+// Proposal fills in the fields of c that must be computed once, before the command enters the log. Voters of different
+// releases might compute them differently, and would then diverge.
 func (s *State) Proposal(c Command) Command {
 	switch {
 	case c.PutIntents != nil:
-		c.PutIntents = new(withProposerValues(s, *c.PutIntents))
+		c.PutIntents = new(withVersionsAndSyntaxFlags(s, *c.PutIntents))
 	case c.Rollback != nil:
-		c.Rollback = new(proposedRollback(s, *c.Rollback))
+		c.Rollback = new(withRollbackVersionName(s, *c.Rollback))
 	}
 	return c
 }
 
-func withProposerValues(s *State, put PutIntents) PutIntents {
+func withVersionsAndSyntaxFlags(s *State, put PutIntents) PutIntents {
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)
@@ -45,7 +45,8 @@ func withProposerValues(s *State, put PutIntents) PutIntents {
 	return put
 }
 
-// conditionUsesSizeOrRequests reports whether the condition of a reflex has a size, or reads failed requests.
+// conditionUsesSizeOrRequests reports whether a reflex's when or clear expression contains a size literal or reads a
+// requests variable.
 func conditionUsesSizeOrRequests(r intent.Reflex) bool {
 	return slices.ContainsFunc([]string{r.When, r.Clear}, func(condition string) bool {
 		return expr.HasSize(condition) || expr.ReadsGroup(condition, "requests")
@@ -88,13 +89,14 @@ func (s *State) VersionOf(spec intent.App) string {
 // fields, which a rollback keeps. Only the proposer may call it, because releases disagree on validity. For the same
 // reason it ignores the problems that either specification already has by itself.
 func (a App) CheckRollback(version string) error {
-	// A rollback keeps count, so it would start a version that has neither the arguments nor the network of the service.
+	// A retired version of a Compose service only lends its volumes, and lacks the service's arguments and network. A
+	// rollback keeps the current count, and so would start copies of that version.
 	if lending.IsRetired(a.Versions[version]) && a.Spec.Copies() > 0 {
 		return fmt.Errorf("roll back app %s: version %s only lent its volumes to other services; apply the earlier files with --prune instead", a.Spec.Name, version)
 	}
 
-	accepted := slices.Concat(problemsOf(a.Spec), problemsOf(a.Versions[version]))
-	for _, p := range problemsOf(a.specAtVersion(version)) {
+	accepted := slices.Concat(validationProblemsOf(a.Spec), validationProblemsOf(a.Versions[version]))
+	for _, p := range validationProblemsOf(a.specAtVersion(version)) {
 		if !slices.Contains(accepted, p) {
 			return fmt.Errorf("roll back app %s: version %s does not fit the settings applied since (%s); apply the earlier declaration instead", a.Spec.Name, version, p)
 		}
@@ -102,7 +104,7 @@ func (a App) CheckRollback(version string) error {
 	return nil
 }
 
-func problemsOf(spec intent.App) []intent.Problem {
+func validationProblemsOf(spec intent.App) []intent.Problem {
 	if invalid, ok := errors.AsType[*intent.ValidationError](spec.Validate()); ok {
 		return invalid.Problems
 	}

@@ -34,9 +34,9 @@ func (s *State) PublishedPorts() (ports map[int]bool) {
 // portClaim is a host port, or a range of host ports, that an app needs.
 type portClaim struct {
 	app, set, name string
-	port           intent.Port // Publish holds the claimed port
+	port           intent.Port // the port declaration, with the claimed host port in its Publish field
 	first          int         // the first port number
-	published      bool        // else a copy on the host's network listens there
+	published      bool        // true for a published port; false if a copy on the host's network listens on it
 	copy           *Placement  // set if only this copy has the port
 }
 
@@ -54,8 +54,8 @@ func (c portClaim) String() string {
 	return fmt.Sprintf("app %s%s has the static port %d on the host's network", c.app, set, c.first)
 }
 
-// declaredPortClaims returns the host ports that an app's declaration needs. During a trial it includes those of the
-// stable version, to which a failed update would return.
+// declaredPortClaims returns the host ports that an app's declaration needs. While the current version is unproved, it
+// includes those of the stable version, to which a failed update would return.
 func declaredPortClaims(a *App) (claims []portClaim) {
 	specs := []intent.App{a.Spec}
 	if a.OnTrial() {
@@ -68,16 +68,16 @@ func declaredPortClaims(a *App) (claims []portClaim) {
 			case p.Publish != "":
 				claims = append(claims, portClaim{app: spec.Name, set: a.Set, name: name, port: p, first: int(p.Published().Port()), published: true})
 			case p.Static != 0 && spec.Run.HostNetwork():
-				claims = append(claims, listenerClaim(a, p, p.Static, nil))
+				claims = append(claims, listeningPortClaim(a, p, p.Static, nil))
 			}
 		}
 	}
 	return claims
 }
 
-// listenerClaim returns the claim of a process that listens on the given port number on all addresses of its host. only
-// is set if just that copy has the port.
-func listenerClaim(a *App, p intent.Port, number int, only *Placement) portClaim {
+// listeningPortClaim returns the claim of a process that listens on the given port number on all addresses of its host. The last
+// argument is the one copy that has the port, or nil if all copies do.
+func listeningPortClaim(a *App, p intent.Port, number int, only *Placement) portClaim {
 	p.Publish = intent.HostPort(fmt.Sprint(number))
 	return portClaim{app: a.Spec.Name, set: a.Set, port: p, first: number, copy: only}
 }
@@ -110,7 +110,7 @@ func portClaims(s *State) (claims []portClaim) {
 		e, _ := s.apps.Get([]byte(p.App))
 		for _, name := range sortedKeys(e.HostPorts(*p)) {
 			if published[p.Ports[name]] {
-				claims = append(claims, listenerClaim(&e.App, e.Versions[p.Version].Ports[name], p.Ports[name], p))
+				claims = append(claims, listeningPortClaim(&e.App, e.Versions[p.Version].Ports[name], p.Ports[name], p))
 			}
 		}
 	}

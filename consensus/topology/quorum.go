@@ -30,11 +30,11 @@ func Recoveries(index uint64) uint64 { return index >> recoveryShift }
 
 // QuorumRecovery is the input of State.Recovered.
 type QuorumRecovery struct {
-	Lost      []Host // by Name and ID
+	Lost      []Host // the hosts that are gone for good; only Name and ID are used
 	Survivors []Survivor
 	// Term and Index identify the last entry of the surviving log, from which the state was built.
 	Term, Index uint64
-	Timers      Timers // of leases, as configured
+	Timers      Timers // the configured lease timers
 	By          string
 	At          int64
 }
@@ -44,13 +44,13 @@ type QuorumRecovery struct {
 type Survivor struct {
 	Name        string          `json:"name"`
 	ID          string          `json:"id"`
-	Worker      bool            `json:"-"` // by its certificate
+	Worker      bool            `json:"-"` // whether the host's certificate marks it as a worker
 	Assignments HostAssignments `json:"assignments"`
-	Services    []Service       `json:"services,omitempty"` // of its names table
+	Services    []Service       `json:"services,omitempty"` // the service addresses in the host's names table
 	Running     []CopyKey       `json:"running,omitempty"`
-	Arrived     []uint64        `json:"arrived,omitempty"` // the transfers to it that are complete
+	Arrived     []uint64        `json:"arrived,omitempty"` // ids of the transfers whose data has fully arrived on the host
 
-	Network *SurvivingNetwork `json:"network,omitempty"` // of its names table
+	Network *SurvivingNetwork `json:"network,omitempty"` // the network settings and address block in the host's names table
 }
 
 // Recovered returns the state with which a mesh continues after it has lost its quorum, and the changes that the
@@ -70,12 +70,13 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	t.addSettingFact(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
 	ed := newEditors(t)
 
-	// A server of an earlier release cannot tell the two logs apart.
+	// Raise the feature level, because a Raft server of an earlier release cannot distinguish the recovered log from the old
+	// one.
 	if r := ed.settings.setLevel(SetLevel{Level: RetentionLevel}); r != nil {
 		return nil, nil, r
 	}
 
-	adopt := &recoveryAdopter{editors: ed, logState: s, newerSurvivors: c.survivorsNewerThan(s), dropped: dropped}
+	adopt := &survivorStateMerger{editors: ed, logState: s, newerSurvivors: c.survivorsNewerThan(s), dropped: dropped}
 	if r := adopt.adoptAll(c); r != nil {
 		return nil, nil, r
 	}
@@ -129,7 +130,7 @@ func (ed *editors) removeLostHosts(c QuorumRecovery) *Rejected {
 	for _, h := range c.Lost {
 		names = append(names, h.Name)
 		gone := RemoveLost(h)
-		if _, known := ed.state.Revoked(h.ID); !known && ed.hosts.remove(gone) != nil { // it joined in an entry that the log lacks
+		if _, known := ed.state.Revoked(h.ID); !known && ed.hosts.remove(gone) != nil { // removal fails if the host joined after the surviving log ends
 			ed.hosts.revokeIdentity(Revocation{ID: h.ID, Name: h.Name, Index: ed.tx.index, Left: true, Unproved: gone.Unproved})
 		}
 	}

@@ -10,10 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// AdoptionKind classifies a change that the hosts have and the log lacks.
+// AdoptionKind classifies a change that a quorum recovery takes from the surviving hosts, because the surviving log lacks
+// it.
 type AdoptionKind string
 
-// The kinds of adoption.
+// The kinds of change that a quorum recovery takes from the surviving hosts.
 const (
 	AdoptedHost    AdoptionKind = "host"    // a host has joined
 	AdoptedRemoval AdoptionKind = "removal" // a host was removed
@@ -31,27 +32,27 @@ const (
 // Adoption is a change that a quorum recovery takes over from the surviving hosts, because the log lacks it.
 type Adoption struct {
 	Kind AdoptionKind `json:"kind"`
-	Name string       `json:"name"` // of the host, app, copy or reflex
+	Name string       `json:"name"` // name of the host, app, copy or reflex
 	Host string       `json:"host,omitempty"`
 }
 
-// recoveryAdopter updates a state during a quorum recovery, from assignments that are newer than the surviving log.
+// survivorStateMerger updates a state during a quorum recovery, from assignments that are newer than the surviving log.
 // Adopted placements keep their generations, so their copies keep running.
-type recoveryAdopter struct {
+type survivorStateMerger struct {
 	*editors
-	logState       *State      // before the recovery
-	newerSurvivors []Survivor  // the newest last
+	logState       *State      // the state built from the surviving log, before the recovery
+	newerSurvivors []Survivor  // hosts whose assignments may be newer than the log, the newest last
 	dropped        []Placement // placements in the log that workers with newer assignments no longer have
 	adoptions      []Adoption
 }
 
-func (ad *recoveryAdopter) recordAdoption(kind AdoptionKind, name, host string) {
+func (ad *survivorStateMerger) recordAdoption(kind AdoptionKind, name, host string) {
 	if x := (Adoption{kind, name, host}); !slices.Contains(ad.adoptions, x) {
 		ad.adoptions = append(ad.adoptions, x)
 	}
 }
 
-func (ad *recoveryAdopter) adoptAll(c QuorumRecovery) *Rejected {
+func (ad *survivorStateMerger) adoptAll(c QuorumRecovery) *Rejected {
 	if r := ad.adoptMembership(c.Survivors); r != nil {
 		return r
 	}
@@ -84,7 +85,7 @@ func (ad *recoveryAdopter) adoptAll(c QuorumRecovery) *Rejected {
 
 // adoptMembership adopts the hosts that were removed or have joined. Removals come first, because a new host may have
 // taken the name of a removed one.
-func (ad *recoveryAdopter) adoptMembership(survivors []Survivor) *Rejected {
+func (ad *survivorStateMerger) adoptMembership(survivors []Survivor) *Rejected {
 	revoked := map[string]bool{}
 	for _, h := range ad.newerSurvivors {
 		for _, id := range h.Assignments.Revoked {
@@ -124,7 +125,7 @@ func (ad *recoveryAdopter) adoptMembership(survivors []Survivor) *Rejected {
 	return nil
 }
 
-func (ad *recoveryAdopter) adoptDrainState(h Survivor) {
+func (ad *survivorStateMerger) adoptDrainState(h Survivor) {
 	e, _ := ad.state.hosts.Get([]byte(h.Name))
 	if next := *e; next.Drain != h.Assignments.Drain {
 		next.Drain, next.Removing, next.MayStop = h.Assignments.Drain, h.Assignments.Removing, false
@@ -134,7 +135,7 @@ func (ad *recoveryAdopter) adoptDrainState(h Survivor) {
 
 // adoptServiceSlots adopts the service addresses that the survivors use. Slots must have no gaps, so a slot that no
 // survivor lists gets a placeholder with an invalid app name.
-func (ad *recoveryAdopter) adoptServiceSlots(survivors []Survivor) {
+func (ad *survivorStateMerger) adoptServiceSlots(survivors []Survivor) {
 	bySlot, last := map[int]Service{}, 0
 	for _, h := range survivors {
 		for _, x := range h.Services {
@@ -155,9 +156,9 @@ func (ad *recoveryAdopter) adoptServiceSlots(survivors []Survivor) {
 
 // adoptSecretRefs adds the secret values that the log lacks, without their ciphertext. The hosts that have such a value
 // keep it; no other host can get it.
-func (ad *recoveryAdopter) adoptSecretRefs(refs []SecretRef) {
+func (ad *survivorStateMerger) adoptSecretRefs(refs []SecretRef) {
 	for _, ref := range refs {
-		if ad.state.secrets.hasValue(ref) || OwnSecret(ref.Name) { // the leader replaces a certificate
+		if ad.state.secrets.hasValue(ref) || OwnSecret(ref.Name) { // skip lost certificates too, because the leader obtains new ones
 			continue
 		}
 		x, _ := ad.state.secrets.Get(ref.Name)
@@ -171,7 +172,7 @@ func (ad *recoveryAdopter) adoptSecretRefs(refs []SecretRef) {
 
 // adoptCopies adopts the copies in the survivors' assignments, with their apps. If two hosts claim the same copy, the
 // host with the newer assignments wins.
-func (ad *recoveryAdopter) adoptCopies() {
+func (ad *survivorStateMerger) adoptCopies() {
 	assigned, declared := map[CopyKey]Assignment{}, map[string]Assignment{}
 	for _, h := range ad.newerSurvivors {
 		for _, a := range h.Assignments.Assignments {
@@ -192,7 +193,7 @@ func (ad *recoveryAdopter) adoptCopies() {
 		return cmp.Or(cmp.Compare(a.Placement.Generation, b.Placement.Generation), CompareKeys(a.Placement.Key(), b.Placement.Key()))
 	})
 	for _, a := range byAge {
-		if last := declared[a.Placement.App]; a.Created == last.Created { // else it is of a deleted app of that name
+		if last := declared[a.Placement.App]; a.Created == last.Created { // skip copies of a deleted app that had the same name
 			ad.adoptApp(a, last.Spec)
 			ad.adoptPlacement(a)
 		}
@@ -201,7 +202,7 @@ func (ad *recoveryAdopter) adoptCopies() {
 
 // unplaceDepartedCopy removes a placement that its host no longer has in its newer assignments. A copy with data is
 // marked as stopped: its data may have moved to a lost host, so it must not start on the old files.
-func (ad *recoveryAdopter) unplaceDepartedCopy(p Placement) {
+func (ad *survivorStateMerger) unplaceDepartedCopy(p Placement) {
 	ad.tx.unplace(p.Key())
 	if app, _ := ad.state.App(p.App); app.KeepsData() {
 		app.StoppedCopies = addOrRemoveSorted(app.StoppedCopies, p.N, true)
@@ -211,7 +212,7 @@ func (ad *recoveryAdopter) unplaceDepartedCopy(p Placement) {
 }
 
 // adoptApp declares or updates the app of an adopted assignment. latest supplies the fields that belong to no version.
-func (ad *recoveryAdopter) adoptApp(a Assignment, latest intent.App) {
+func (ad *survivorStateMerger) adoptApp(a Assignment, latest intent.App) {
 	p := a.Placement
 	if old, ok := ad.state.App(p.App); ok && old.Created < a.Created {
 		ad.apps.dropApp(p.App)
@@ -249,8 +250,8 @@ func (ad *recoveryAdopter) adoptApp(a Assignment, latest intent.App) {
 	}
 }
 
-// declareApp adds an app that was first declared at index created.
-func (ad *recoveryAdopter) declareApp(spec intent.App, version string, created uint64) {
+// declareApp adds an app to the state. created is the log index of its original declaration.
+func (ad *survivorStateMerger) declareApp(spec intent.App, version string, created uint64) {
 	spec = intent.Intents{Apps: []intent.App{spec}}.Normalize().Apps[0]
 	ad.apps.putApp(spec, PutIntents{Versions: map[string]string{spec.Name: version}})
 	app, _ := ad.state.App(spec.Name)
@@ -259,13 +260,13 @@ func (ad *recoveryAdopter) declareApp(spec intent.App, version string, created u
 }
 
 // adoptPlacement stores the placement and the home of a copy exactly as its host reports them.
-func (ad *recoveryAdopter) adoptPlacement(a Assignment) {
+func (ad *survivorStateMerger) adoptPlacement(a Assignment) {
 	p := a.Placement
 	app, _ := ad.state.App(p.App)
 	host, _ := ad.state.Host(p.Host)
 	if home, _ := app.Home(p.N); a.Data.ID != 0 {
 		if !home.IsOn(host) || home.Data != a.Data {
-			home = Home{N: p.N, Host: host.Name, HostID: host.ID, Data: a.Data, Holders: home.holdersExcept(host.Name)}
+			home = Home{N: p.N, Host: host.Name, HostID: host.ID, Data: a.Data, Holders: home.mirrorHostsExcept(host.Name)}
 		}
 		home.Checkpoint = a.Checkpoint
 		app.Homes = app.withHome(home)
@@ -309,7 +310,7 @@ func (a App) jobWithAdoptedRun(p Placement) Job {
 }
 
 // adoptMirrors adopts the mirrors that a surviving host holds. A mirror may be the only remaining copy of its data.
-func (ad *recoveryAdopter) adoptMirrors(h Survivor) {
+func (ad *survivorStateMerger) adoptMirrors(h Survivor) {
 	for _, o := range h.Assignments.Mirrors {
 		if o.Holder.Host != h.Name {
 			continue
@@ -328,7 +329,7 @@ func (ad *recoveryAdopter) adoptMirrors(h Survivor) {
 			}
 		}
 		if holder, _ := home.Holder(h.Name); home.Data == o.Data && holder != o.Holder {
-			home.Holders = append(home.holdersExcept(h.Name), o.Holder)
+			home.Holders = append(home.mirrorHostsExcept(h.Name), o.Holder)
 			app.Homes = app.withHome(home)
 			ad.tx.setApp(app)
 			ad.recordAdoption(AdoptedMirror, o.Copy.String(), h.Name)
@@ -336,9 +337,9 @@ func (ad *recoveryAdopter) adoptMirrors(h Survivor) {
 	}
 }
 
-// declareMirroredApp declares the volumes and the mirror of an order in its app, and returns the app. An unknown app
-// becomes a stopped placeholder that keeps its data until a user applies it again.
-func (ad *recoveryAdopter) declareMirroredApp(spec intent.App, known bool, o MirrorOrder) App {
+// declareMirroredApp adds the volumes and mirror settings from a mirror order to the app's declaration, and returns the app.
+// An unknown app becomes a stopped placeholder that keeps its data until a user applies it again.
+func (ad *survivorStateMerger) declareMirroredApp(spec intent.App, known bool, o MirrorOrder) App {
 	had := spec.VolumeDirs()
 	spec.Volumes = maps.Clone(spec.Volumes)
 	if spec.Volumes == nil {
@@ -368,7 +369,7 @@ func (ad *recoveryAdopter) declareMirroredApp(spec intent.App, known bool, o Mir
 }
 
 // declarePlaceholderApp declares a stopped placeholder for an app of which only data is left.
-func (ad *recoveryAdopter) declarePlaceholderApp(spec intent.App, created uint64) {
+func (ad *survivorStateMerger) declarePlaceholderApp(spec intent.App, created uint64) {
 	ad.declareApp(spec, "", created)
 	app, _ := ad.state.App(spec.Name)
 	app.Stopped = true
@@ -377,7 +378,7 @@ func (ad *recoveryAdopter) declarePlaceholderApp(spec intent.App, created uint64
 }
 
 // completeArrivedTransfers completes the transfers from lost hosts whose data has fully arrived on the survivor h.
-func (ad *recoveryAdopter) completeArrivedTransfers(h Survivor, lost []Host) {
+func (ad *survivorStateMerger) completeArrivedTransfers(h Survivor, lost []Host) {
 	for _, o := range h.Assignments.Transfers {
 		if o.To != h.Name || o.Recovers() || !slices.Contains(h.Arrived, o.ID) || !slices.ContainsFunc(lost, func(x Host) bool { return x.Name == o.From }) {
 			continue
@@ -398,7 +399,7 @@ func (ad *recoveryAdopter) completeArrivedTransfers(h Survivor, lost []Host) {
 
 // adoptSensesAndReflexes adopts the senses and reflexes outside of apps. A reflex that is still being staged stays as
 // the log has it.
-func (ad *recoveryAdopter) adoptSensesAndReflexes(a HostAssignments) {
+func (ad *survivorStateMerger) adoptSensesAndReflexes(a HostAssignments) {
 	for _, spec := range a.Senses {
 		old, _ := ad.state.Sense(spec.Name)
 		ad.senses.put(spec, old.Set)
@@ -414,7 +415,7 @@ func (ad *recoveryAdopter) adoptSensesAndReflexes(a HostAssignments) {
 
 // raiseCountsToAdoptedCopies raises the count of each app that has more adopted copies than it declares, so that no
 // copy is stopped.
-func (ad *recoveryAdopter) raiseCountsToAdoptedCopies() {
+func (ad *survivorStateMerger) raiseCountsToAdoptedCopies() {
 	for _, app := range ad.state.Apps() {
 		have, _ := countCopies(ad.state.copies, app.Spec.Name)
 		adopted := slices.ContainsFunc(ad.state.PlacementsOf(app.Spec.Name), func(p Placement) bool {
@@ -422,7 +423,7 @@ func (ad *recoveryAdopter) raiseCountsToAdoptedCopies() {
 			return was.Generation != p.Generation
 		})
 		if adopted && app.Spec.HasPeers() {
-			have = ad.countCoveringPlacedPeers(&app)
+			have = ad.countPeersAndStopDataless(&app)
 		}
 		if app.Spec.Kind() != intent.KindReplicated || have <= app.Spec.Copies() || !adopted {
 			continue
@@ -435,9 +436,10 @@ func (ad *recoveryAdopter) raiseCountsToAdoptedCopies() {
 	}
 }
 
-// countCoveringPlacedPeers returns the count that covers the highest placed copy number of an app with peers. It marks
-// the lower copies without a known home as stopped, because on empty volumes they could form a quorum of their own.
-func (ad *recoveryAdopter) countCoveringPlacedPeers(app *App) (count int) {
+// countPeersAndStopDataless returns the highest placed copy number of an app with peers, plus one. It marks lower-numbered
+// copies as stopped if the location of their data is unknown, because on empty volumes they could form a quorum of their
+// own.
+func (ad *survivorStateMerger) countPeersAndStopDataless(app *App) (count int) {
 	for _, p := range ad.state.PlacementsOf(app.Spec.Name) {
 		count = max(count, p.N+1)
 	}

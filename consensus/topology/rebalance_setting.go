@@ -74,12 +74,12 @@ func (r Rebalance) whyInvalid() string {
 	return ""
 }
 
-// SetRebalance changes the mesh setting rebalance. It does not refill the rebalance budget.
+// SetRebalance changes the mesh's "rebalance" setting. It does not refill the rebalance budget.
 type SetRebalance struct {
 	Rebalance Rebalance `json:"rebalance"`
 }
 
-// Rebalance returns the mesh setting rebalance.
+// Rebalance returns the mesh's "rebalance" setting.
 func (s *State) Rebalance() Rebalance { return s.rebalance }
 
 // Rebalanced returns the spent rebalance budget: the index at which each move began, in order.

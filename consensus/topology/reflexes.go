@@ -45,11 +45,11 @@ func reflexSpecs(reflexes radix.Tree[*Reflex]) []intent.Reflex {
 type reflexEditor struct {
 	state  *State
 	tx     *txn
-	stages *stageEditor
+	stages *reflexStageEditor
 }
 
-// store stores the already validated reflexes of an apply. With Prune it also deletes the other reflexes of the apply's
-// set.
+// store stores the already validated reflexes of a PutIntents command. With c.Prune it also deletes the reflexes of c.Set
+// that the command does not name.
 func (ed *reflexEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Reflexes {
@@ -84,7 +84,7 @@ func (ed *reflexEditor) put(spec intent.Reflex, set string) {
 		if next.Set == old.Set && sameEncoding(old.Spec, spec) {
 			return
 		}
-		if sameEncoding(old.Spec, spec) { // only the set changed, so the hosts need no update
+		if sameEncoding(old.Spec, spec) { // the reflex only moved to another set of declarations, so hosts need no update
 			ed.state.reflexes, ed.tx.changed = insert(ed.state.reflexes, spec.Name, &next), true
 			return
 		}

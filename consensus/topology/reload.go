@@ -12,14 +12,15 @@ import (
 // need no restart. The host replaces the files of the running process, and reports the process
 // under the new generation. The rollout then judges it like a restarted copy.
 type Reload struct {
-	Since uint64 `json:"since"` // processes of this generation and later ones can continue
+	Since uint64 `json:"since"` // the oldest generation whose process can keep running without a restart
 	// Signal is the last generation that changed a secret or a file with on_change = signal. A process of
 	// an earlier generation gets SIGHUP.
 	Signal uint64 `json:"signal,omitempty"`
 }
 
-// reloadOf returns the Reload of next, which replaces old. It is zero if the copy has to restart.
-func reloadOf(a App, old, next Placement) Reload {
+// planInPlaceReload returns how a running copy can switch from the old placement to the next one without a restart. The result is
+// zero if the copy has to restart.
+func planInPlaceReload(a App, old, next Placement) Reload {
 	to := a.Versions[next.Version]
 	if len(to.Secrets)+len(to.Files) == 0 || old.Version == next.Version || a.IsJob() || old.Stopped || next.Stopped ||
 		old.Host != next.Host || old.Generation < a.RestartAt || !maps.Equal(old.Ports, next.Ports) {
@@ -36,7 +37,7 @@ func reloadOf(a App, old, next Placement) Reload {
 		switch {
 		case use.Version == was.Version || use.OnChange == intent.OnChangeRestart:
 			continue
-		case use.OnChange == intent.OnChangeSignal || anySignalOnChangeFileUses(to.Files, name):
+		case use.OnChange == intent.OnChangeSignal || secretTriggersFileSignal(to.Files, name):
 			r.Signal = next.Generation
 		}
 		was.Version = use.Version
@@ -61,8 +62,8 @@ func reloadOf(a App, old, next Placement) Reload {
 	return r
 }
 
-// anySignalOnChangeFileUses reports whether a file with on_change = signal holds the value of a secret.
-func anySignalOnChangeFileUses(files map[string]intent.File, secret string) bool {
+// secretTriggersFileSignal reports whether a file with on_change = signal holds the value of a secret.
+func secretTriggersFileSignal(files map[string]intent.File, secret string) bool {
 	for _, f := range files { // order does not matter
 		if f.OnChange == intent.OnChangeSignal && slices.Contains(f.Secrets(), secret) {
 			return true

@@ -13,7 +13,7 @@ type Harm string
 const (
 	HarmNone   Harm = ""
 	HarmOutage Harm = "outage" // the app does not serve for a while
-	HarmWrites Harm = "writes" // the app lacks the writes since a time
+	HarmWrites Harm = "writes" // the app loses the writes made after Remedy.Since
 	HarmData   Harm = "data"   // the copy lacks all its data
 )
 
@@ -22,10 +22,10 @@ var harms = []Harm{HarmNone, HarmOutage, HarmWrites, HarmData}
 // Remedy is a command that the mesh advises, such as one that starts a copy whose data is missing or out of reach.
 type Remedy struct {
 	If      string // the precondition, such as "host h1 does not come back"; empty: none
-	Does    string // such as "start from its mirror"
+	Does    string // what the command does, such as "start from its mirror"
 	Command string
 	Harm    Harm
-	Since   time.Time // of HarmWrites; zero: not known
+	Since   time.Time // for HarmWrites, the time after which writes are lost; zero if unknown
 }
 
 // SortRemedies puts the least harmful remedies first, and for equal harm those with the newest data. All advice uses this
@@ -67,7 +67,7 @@ func (r Remedy) EffectAt(now time.Time) string {
 type Remedies struct {
 	Copy CopyKey
 	Host string // where the copy would start
-	Home string // the host that is off or removed; empty: it answers
+	Home string // the host with the copy's data, if it is down or removed; empty if it answers
 
 	// Project names the Compose project if all its apps should start from their mirrors together, so that their data is
 	// consistent.
@@ -79,12 +79,12 @@ type Remedies struct {
 	Client bool
 
 	Mirror      bool
-	MirrorTaken time.Time // zero: not known
+	MirrorTaken time.Time // time of the mirror's data; zero if unknown
 	Backup      bool
-	BackupTaken time.Time // likewise
-	Kept        KeptData  // zero: there is none
-	// Volume names a missing volume into which a user can copy files. If Stranded is set, the copy first needs a new
-	// home for that.
+	BackupTaken time.Time // time of the backup's data; zero if unknown
+	Kept        KeptData  // an unused data directory that the copy could start from; zero if there is none
+	// Volume names a missing volume into which a user can copy files. If Stranded is set, the copy must first be moved to
+	// another host.
 	Volume   string
 	Stranded bool
 	Empty    bool
@@ -103,7 +103,8 @@ func (r Remedies) Ordered() (list []Remedy) {
 		}
 	}
 
-	// These copies get no offer of older data: the peers would refuse it, or it would overwrite a healthy app.
+	// Do not offer older data to a copy that can rejoin its peers, because they would refuse it. Nor to one that only dumps
+	// another app, because the restore would overwrite that healthy app.
 	var unknown time.Time
 	offer(r.Rejoins, "start empty and get the data from its peers", move+" --empty", HarmNone, unknown)
 	offer(r.Client && !r.Rejoins, "start empty, as it has no data of its own", move+" --empty", HarmNone, unknown)
@@ -112,7 +113,7 @@ func (r Remedies) Ordered() (list []Remedy) {
 	}
 
 	kept, fromKept := r.Kept.Written, "start from data that "+r.Kept.Host+" keeps"
-	if !r.Kept.Relation.OneLine() && !kept.IsZero() { // a fork also lacks writes from before its own last one
+	if !r.Kept.Relation.OneLine() && !kept.IsZero() { // forked data also lacks earlier writes, so its time does not bound the loss
 		fromKept += " (" + DataSize(r.Kept.Bytes) + ", of a fork that ended " + kept.UTC().Format(time.DateTime) + " UTC)"
 		kept = unknown
 	}
@@ -124,8 +125,8 @@ func (r Remedies) Ordered() (list []Remedy) {
 	offer(r.Stranded, "put files back", move+" --restore", HarmData, unknown)
 	offer(r.Empty, "begin without the data", move+" --empty", HarmData, unknown)
 
-	// If the backup's time is unknown because the home is lost, keep the order above. The backup is then probably newer
-	// than data that a move has left behind.
+	// If the backup's time is unknown because the copy's host is lost, keep the order above. The backup is then probably
+	// newer than data that a move has left behind.
 	if !r.Backup || !r.BackupTaken.IsZero() {
 		SortRemedies(list)
 	}

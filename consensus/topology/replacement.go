@@ -15,8 +15,8 @@ import (
 // Relief marks a surge copy as a replacement. After healthy_for it becomes a regular copy, and
 // the replaced copy is removed. The copy thus moves without downtime, under a new number.
 type Relief struct {
-	N    int    `json:"n"`    // the copy it takes over from
-	From string `json:"from"` // the host of that copy
+	N    int    `json:"n"`    // number of the copy that is being replaced
+	From string `json:"from"` // host of the copy that is being replaced
 	Why  string `json:"why"`
 	// Balance marks a rebalancing move, which is charged to the rebalance budget.
 	Balance bool `json:"balance,omitempty"`
@@ -29,7 +29,7 @@ type Unfit struct {
 	Index   uint64 `json:"index"`
 }
 
-// UnfitHost names the app and host of a failed replacement that the same Place removes.
+// UnfitHost names the app and host of a failed replacement copy, in the Place command that removes the copy.
 type UnfitHost struct {
 	App  string `json:"app"`
 	Host string `json:"host"`

@@ -7,11 +7,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// MaxRestore is the largest encoded Restore, in bytes.
+// MaxRestore is the maximum size of an encoded Restore command, in bytes.
 const MaxRestore = 32 << 20
 
-// Restore returns a mesh to the intents of a backup and begins a new era. A later era is newer
-// at any index, so hosts act on no older assignments (S3).
+// Restore is the command that returns a mesh to the declarations of a snapshot, and begins a new era. Assignments of a later
+// era count as newer whatever their index, so hosts act on no older assignments (S3).
 //
 // It acts like an apply of all saved intents with --prune. An existing app returns to its
 // saved specification by its update policy: matching copies keep running, and the others
@@ -24,14 +24,14 @@ const MaxRestore = 32 << 20
 // and the names of images.
 type Restore struct {
 	MeshID     string      `json:"mesh_id"`
-	Era        uint64      `json:"era"`      // of the backup
-	Revision   uint64      `json:"revision"` // of the backup
+	Era        uint64      `json:"era"`      // the mesh's era when the snapshot was saved
+	Revision   uint64      `json:"revision"` // the mesh's revision when the snapshot was saved
 	Apps       []App       `json:"apps"`
 	Placements []Placement `json:"placements,omitempty"`
-	Reflexes   []Reflex    `json:"reflexes,omitempty"` // outside of apps
+	Reflexes   []Reflex    `json:"reflexes,omitempty"` // the reflexes that are declared outside of apps
 	Senses     []Sense     `json:"senses,omitempty"`
-	Stages     []Stage     `json:"stages,omitempty"`  // of the reflexes
-	Secrets    []Secret    `json:"secrets,omitempty"` // see WithSecrets
+	Stages     []Stage     `json:"stages,omitempty"`  // the staged rollouts of reflexes
+	Secrets    []Secret    `json:"secrets,omitempty"` // the secrets to restore, as selected by WithSecrets
 	Programs   []Program   `json:"programs,omitempty"`
 	Differs    Differs     `json:"differs,omitempty"`
 
@@ -48,8 +48,8 @@ func (s *State) Restoration() Restore {
 	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.FormerMeshes()}
 }
 
-// Trimmed returns c without the placements of apps that exist in present, which Apply would ignore. It also omits a
-// placement whose copy still runs on another host.
+// Trimmed returns c without the placements of apps that exist in the present state, which Apply would ignore. It also omits
+// a placement whose copy still runs on another host.
 func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	elsewhere := func(p Placement) bool {
 		for name, o := range obs.Hosts { // order does not matter
@@ -67,15 +67,15 @@ func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	}
 	c.Placements, c.Apps = kept, slices.Clone(c.Apps)
 	for i := range c.Apps {
-		c.Apps[i].Placed = 0 // the hosts may have changed since
+		c.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
 		c.Apps[i].Proofs, c.Apps[i].Loaded = nil, LoadResult{}
 	}
 	return c
 }
 
-// Into adapts c for a restore into present, if that is a different mesh than the saved one. It omits all placements,
-// because their hosts do not exist there. A copy with data keeps its home, marked as Foreign, and waits as if its host
-// had been removed.
+// Into adapts c for a restore into a mesh other than the one that saved the snapshot. It omits all placements, because their
+// hosts do not exist there. A copy with data keeps its Home record, marked as foreign, and waits as if its host had been
+// removed. For the same mesh, Into returns c unchanged.
 func (c Restore) Into(present *State) Restore {
 	if c.MeshID == present.meshID {
 		return c
@@ -89,7 +89,7 @@ func (c Restore) Into(present *State) Restore {
 	for i, a := range c.Apps {
 		c.Apps[i].Homes, c.Apps[i].Created = nil, present.revision
 		for _, h := range a.Homes {
-			h.Data.ID, h.Requested = 0, 0 // indexes of the other log
+			h.Data.ID, h.Requested = 0, 0 // these are indexes of the other mesh's log, which mean nothing here
 			if h.Checkpoint.Filled != "" && !(a.Spec.PerHost && a.BeginsWithout(h)) {
 				c.Apps[i].Homes = append(c.Apps[i].Homes, h)
 			}
@@ -109,19 +109,19 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 	return append(intent.Diff(s.Declared(""), saved), programChanges(s, c.Programs)...)
 }
 
-// restorer applies a Restore through the editors that an apply uses.
+// restorer applies a Restore command, using the same editors as an ordinary apply.
 type restorer struct {
 	state      *State
 	tx         *txn
-	homes      *homeEditor
+	homes      *dataLocationEditor
 	senses     *senseEditor
-	stages     *stageEditor
+	stages     *reflexStageEditor
 	reflexes   *reflexEditor
 	apps       *appEditor
 	placements *placementEditor
 	secrets    *secretEditor
-	programs   *programEditor
-	targets    *targetEditor
+	programs   *liveProgramEditor
+	targets    *backupTargetEditor
 	ingress    *ingressEditor
 
 	certificates *certificateEditor
@@ -187,7 +187,7 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	if r := ed.targets.restore(c.BackupTargets); r != nil {
 		return r
 	}
-	if r := (notifyEditor{ed.state, ed.tx}).replaceDeclarations(c.Notifies, everyNotify); r != nil {
+	if r := (notifyEditor{ed.state, ed.tx}).replaceDeclarations(c.Notifies, matchAnyNotify); r != nil {
 		return r
 	}
 	if r := (hostBlockEditor{ed.state, ed.tx}).restore(c.HostBlocks); r != nil {
@@ -254,7 +254,7 @@ func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 // restoreDeleted restores a deleted app with its versions.
 func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	if r := ed.state.images.checkRestorable(saved.Spec.Name, saved.Versions[saved.Stable].Run); r != nil {
-		return r // a failed trial would return to that version
+		return r // checked because a failed rollout would return to the stable version
 	}
 	if r := ed.declareSavedApp(saved); r != nil {
 		return r
@@ -262,21 +262,21 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 
 	now, _ := ed.state.apps.Get([]byte(saved.Spec.Name))
 	next := now.App
-	next.Created = saved.Created             // it is the same app: hosts may have its data still
-	next.Homes = withoutHolders(saved.Homes) // the holders have given up their mirrors
+	next.Created = saved.Created                 // it is the same app: hosts may have its data still
+	next.Homes = withoutMirrorHosts(saved.Homes) // the mirrors were given up when the app was deleted
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
 	next.Versions = maps.Clone(saved.Versions)
 	if next.Versions == nil {
 		next.Versions = map[string]intent.App{}
 	}
 	next.Versions[next.Version] = saved.Spec
-	next.Stable, next.Signed = saved.Stable, ed.state.keyring.knownSignedVersions(saved)
-	next.Signed = ed.state.keyring.signedVersions(next, next.Version)
+	next.Stable, next.Signed = saved.Stable, ed.state.keyring.versionsWithStoredSignature(saved)
+	next.Signed = ed.state.keyring.withSignerOfVersion(next, next.Version)
 
 	if n := len(saved.History); n > 0 && saved.History[n-1].Version == next.Version && n <= MaxHistory {
 		next.History = slices.DeleteFunc(slices.Clone(saved.History), func(h Applied) bool { return next.Versions[h.Version].Name == "" })
 	}
-	if saved.Spec.Once && saved.Job.Run.Outcome != "" { // it has run, and is not to run again
+	if saved.Spec.Once && saved.Job.Run.Outcome != "" { // a one-shot job that has already run must not run again
 		next.Job = saved.Job
 		next.Job.Run.Index = ed.tx.index
 	}
@@ -297,7 +297,7 @@ func (ed *restorer) declareSavedApp(saved App) *Rejected {
 // restorePlacements places the copies of restored apps on their former hosts. The next
 // decision places those that no longer fit there.
 func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bool) {
-	groups := ed.state.findGroups() // their members may have moved since
+	groups := ed.state.findGroups() // grouped apps are skipped, because the rest of their group may have moved
 	for _, p := range saved {
 		if !recreated[p.App] || groups[p.App] != nil || ed.state.orphans.hasOrphanElsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.isPlaced(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
 			continue
@@ -312,16 +312,16 @@ func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bo
 			continue
 		}
 		if host.Worker && ed.state.boundaries.Workers == BoundaryOptIn {
-			continue // the next decision asks whether the app allows it
+			continue // leave it to the planner, which checks whether the app allows workers
 		}
 
 		was := *ed.state
 		before := ed.state.copies
 		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports})
 		if ed.placements.checkCountsAndPorts(before, []Placement{p}) != nil {
-			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = was.copies, was.copiesByHost, was.orphans // undo; leftover marks cause only a needless notification
+			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = was.copies, was.copiesByHost, was.orphans // undo the placement; the change marks that remain cause only a needless notification
 			continue
 		}
-		ed.homes.recordHome(p, nil)
+		ed.homes.recordDataHost(p, nil)
 	}
 }

@@ -8,9 +8,9 @@ const MaxRevoked = 1000
 // Revocation records that a host identity was removed from the mesh. The list of hosts alone cannot distinguish a
 // removed host from one that joined after a restored snapshot was saved, and only a removed host must delete its files.
 type Revocation struct {
-	ID    string `json:"id"`    // of the host, made at enrolment; it is never enrolled again
+	ID    string `json:"id"`    // the host's id from its enrolment; this id can never be enrolled again
 	Name  string `json:"name"`  // a new host may have reused the name
-	Index uint64 `json:"index"` // at which it was removed
+	Index uint64 `json:"index"` // log index at which the host was removed
 	Left  bool   `json:"left,omitempty"`
 	// Worker is set if the removed host was a worker.
 	Worker bool `json:"worker,omitempty"`

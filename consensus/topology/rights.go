@@ -22,8 +22,8 @@ const (
 // Rights describe what an operator may do. The zero value allows nothing.
 type Rights struct {
 	Can  Can      `json:"can"`
-	Apps []string `json:"apps,omitempty"` // sorted, matched by exact name; with neither these nor Set: the whole mesh
-	Set  string   `json:"set,omitempty"`  // RightsOf adds its apps to Apps
+	Apps []string `json:"apps,omitempty"` // exact app names, sorted; if Apps and Set are empty, the whole mesh is covered
+	Set  string   `json:"set,omitempty"`  // a set of apps that the rights cover; RightsOf expands it into Apps
 	// Confined takes every app with extra access to hosts (a HostRight) out of the token's rights. The token cannot
 	// declare such an app either.
 	Confined bool `json:"confined,omitempty"`
@@ -84,7 +84,7 @@ func (r Rights) Withheld(s *State) (causes map[string]string) {
 	return causes
 }
 
-// Allows reports whether the rights include need, for the apps that they cover.
+// Allows reports whether the rights grant the needed access level on the apps that they cover.
 func (r Rights) Allows(need Can) bool {
 	return r.Can == CanWrite && need != "" || r.Can == CanRead && need == CanRead
 }

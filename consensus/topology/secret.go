@@ -15,23 +15,23 @@ import (
 // Limits of secrets.
 const (
 	MaxSecrets     = 4096
-	MaxSecretBytes = 256 << 10 // of one value
+	MaxSecretBytes = 256 << 10 // maximum size of one secret value
 
-	maxCiphertextBytes      = MaxSecretBytes + 1<<10 // with nonces and the wrapped data key
+	maxCiphertextBytes      = MaxSecretBytes + 1<<10 // maximum size of an encrypted value, including nonces and the wrapped data key
 	maxTotalCiphertextBytes = 16 << 20
-	retiredSeconds          = 7 * 24 * 60 * 60 // seconds
+	retiredSeconds          = 7 * 24 * 60 * 60 // how long an unused secret value is kept before it is deleted
 )
 
 // Secret is a named value that apps use. The state holds only ciphertext.
 type Secret struct {
 	Name    string `json:"name"`
-	Current int    `json:"current"` // the version that an apply binds
+	Current int    `json:"current"` // the version that apps get when they are applied
 	Last    int    `json:"last"`    // the highest version so far
 	// Values holds the current version, every version that a copy runs with or could be rolled back to, and the retired
 	// versions. It is ordered by version.
 	Values []SecretValue `json:"values"`
-	// Set is the set whose apply supplied the secret; see Owner. While nothing uses such a secret, Until is the time
-	// after which it is deleted, in Unix seconds.
+	// Set names the set of declarations that the secret was applied with, if any; see Owner. While nothing uses such a
+	// secret, Until is the time after which it is deleted, in Unix seconds.
 	Set   string `json:"set,omitempty"`
 	Until int64  `json:"until,omitempty"`
 }
@@ -46,8 +46,8 @@ type SecretValue struct {
 	Key    string `json:"key,omitempty"`
 	Sealed []byte `json:"sealed,omitempty"`
 
-	Generated bool  `json:"generated,omitempty"` // by the mesh, not by a user
-	Declared  bool  `json:"declared,omitempty"`  // it came with an apply
+	Generated bool  `json:"generated,omitempty"` // whether the mesh generated the value, rather than a user supplying it
+	Declared  bool  `json:"declared,omitempty"`  // whether the value was sent with an apply, rather than set by hand
 	At        int64 `json:"at,omitempty"`        // Unix seconds by the proposer's clock; for display
 	// Until is set while the value is retired, that is, neither current nor in use. It is the time, in Unix seconds,
 	// after which the next change of the mesh deletes the value.
@@ -167,14 +167,14 @@ func (secrets Secrets) Keys() (ids []string) {
 func (secrets Secrets) Bind(in intent.Intents) intent.Intents {
 	in.Apps = slices.Clone(in.Apps)
 	for i, spec := range in.Apps {
-		in.Apps[i] = withSecretVersions(spec, func(name string, _ int) int { return secrets.versionToBind(name) })
+		in.Apps[i] = withSecretVersions(spec, func(name string, _ int) int { return secrets.versionForNextApply(name) })
 	}
 	return in
 }
 
-// versionToBind returns the version of a secret that an apply binds: the current one. For a certificate that is not
-// issued yet it returns the version that the certificate will have, so that its arrival changes no app.
-func (secrets Secrets) versionToBind(name string) int {
+// versionForNextApply returns the version of a secret that apps get when they are applied: the current one. For a certificate that
+// is not issued yet it returns the version that the certificate will have, so that its arrival changes no app.
+func (secrets Secrets) versionForNextApply(name string) int {
 	secret, ok := secrets.Get(name)
 	if !ok && strings.HasPrefix(name, PairSecrets) {
 		return secrets.NextVersion(name)
@@ -215,25 +215,26 @@ func withSecretVersions(spec intent.App, versionFor func(name string, version in
 // checkVersionsExist rejects an app that uses a secret that does not exist, or a version that is retired or deleted.
 func (secrets Secrets) checkVersionsExist(spec intent.App) *Rejected {
 	for _, name := range sortedKeys(spec.Secrets) {
-		if spec.Secrets[name].Certificate != "" { // NextPairRollout fixes the version of a certificate
+		if spec.Secrets[name].Certificate != "" { // not checked: NextPairRollout corrects an outdated certificate version later
 			continue
 		}
 		secret, ok := secrets.Get(name)
 		if !ok || OwnSecret(name) {
 			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
 		}
-		if version := spec.Secrets[name].Version; version != secret.Current && !secrets.isLive(name, version) {
+		if version := spec.Secrets[name].Version; version != secret.Current && !secrets.isCurrentOrInUse(name, version) {
 			return reject(RejectConflict, "declare app %s: secret %s has changed meanwhile; apply again", spec.Name, name)
 		}
 	}
 	return nil
 }
 
-// namesReadableBy returns the names of the secrets of which a host could read a value that is still current or in use.
+// namesReadableBy returns the names of the secrets that are exposed to a host: it has had access to a value that is still
+// current or in use.
 func (secrets Secrets) namesReadableBy(h Host) (names []string) {
 	for secret := range radix.Values(secrets.tree) {
 		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool {
-			return r.Name == secret.Name && secrets.hasValue(r) && secrets.isLive(r.Name, r.Version)
+			return r.Name == secret.Name && secrets.hasValue(r) && secrets.isCurrentOrInUse(r.Name, r.Version)
 		})
 		if strings.HasPrefix(secret.Name, PairSecrets) {
 			if (seen || h.HadPairs) && !slices.Contains(names, PairSecrets) {
@@ -246,8 +247,8 @@ func (secrets Secrets) namesReadableBy(h Host) (names []string) {
 	return names
 }
 
-// isLive reports whether a version is current or in use.
-func (secrets Secrets) isLive(name string, version int) bool {
+// isCurrentOrInUse reports whether a version is current or in use.
+func (secrets Secrets) isCurrentOrInUse(name string, version int) bool {
 	v, ok := secrets.Value(name, version)
 	return ok && !v.isRetired()
 }
@@ -260,7 +261,7 @@ func (secrets Secrets) hasValue(r SecretRef) bool {
 // AssignedSecrets returns the sorted secret values that the copies, the backups and the ingress on a host use.
 func AssignedSecrets(s *State, host string) []SecretRef {
 	var users, own []SecretRef
-	if (assignmentSelector{s, host}).runsIngress() {
+	if (hostAssignmentBuilder{s, host}).runsIngress() {
 		users, own = s.certificates.servedSecrets()
 	}
 	return appendAssignedSecrets(s, host, append(users, own...))
@@ -282,18 +283,18 @@ func appendAssignedSecrets(s *State, host string, list []SecretRef) []SecretRef 
 		}
 	}
 	list = append(list, s.oneOffSecrets(host)...)
-	for _, o := range (assignmentSelector{s, host}).targetOrders() {
+	for _, o := range (hostAssignmentBuilder{s, host}).backupTargetsInUse() {
 		list = append(list, o.Secrets...)
 	}
 	slices.SortFunc(list, SecretRef.compare)
 	return slices.Compact(list)
 }
 
-// withAssignedSecretsRecorded returns h with Secrets updated: the values now assigned to the host are added, and
+// withReceivedSecretsUpdated returns h with Secrets updated: the values now assigned to the host are added, and
 // deleted values are dropped. servedCertSecrets returns the result of certificateSet.servedSecrets.
-func withAssignedSecretsRecorded(s *State, h Host, servedCertSecrets func() (users, own []SecretRef)) Host {
+func withReceivedSecretsUpdated(s *State, h Host, servedCertSecrets func() (users, own []SecretRef)) Host {
 	var users, own []SecretRef
-	if (assignmentSelector{s, h.Name}).runsIngress() {
+	if (hostAssignmentBuilder{s, h.Name}).runsIngress() {
 		users, own = servedCertSecrets()
 	}
 	h.HadPairs = h.HadPairs || len(own) > 0
@@ -319,7 +320,7 @@ type SecretUse struct {
 func SecretUses(s *State) map[string][]SecretUse {
 	uses := map[string][]SecretUse{}
 	for e := range radix.Values(s.apps) {
-		for _, version := range runnableVersionsIfSecrets(s, e.App) {
+		for _, version := range versionsToScanForSecrets(s, e.App) {
 			for name, use := range e.Versions[version].Secrets {
 				name = StoredSecret(name, use)
 				uses[name] = append(uses[name], SecretUse{e.Spec.Name, use.Version})
@@ -334,9 +335,9 @@ func SecretUses(s *State) map[string][]SecretUse {
 	return uses
 }
 
-// runnableVersionsIfSecrets returns the versions of an app that can run without a user's rollback. It returns
+// versionsToScanForSecrets returns the versions of an app that can run without a user's rollback. It returns
 // nil for an app that has no version with secrets.
-func runnableVersionsIfSecrets(s *State, a App) []string {
+func versionsToScanForSecrets(s *State, a App) []string {
 	if !anyVersionUsesSecrets(a.Versions) {
 		return nil
 	}

@@ -43,7 +43,7 @@ func (c PutSecret) withNewValue(spec intent.App) intent.App {
 	})
 }
 
-// Changes returns the changes of the apps in s that c makes.
+// Changes returns the changes that the command would make to the apps in s.
 func (c PutSecret) Changes(s *State) []intent.Change {
 	var put PutIntents
 	for _, name := range sortedKeys(c.Apps) {
@@ -77,7 +77,7 @@ type secretEditor struct {
 	state   *State
 	tx      *txn
 	apps    *appEditor
-	targets *targetEditor
+	targets *backupTargetEditor
 }
 
 func (ed *secretEditor) put(c PutSecret) *Rejected {
@@ -93,7 +93,7 @@ func (ed *secretEditor) put(c PutSecret) *Rejected {
 	}
 
 	next.Name, next.Current = c.Name, c.Value.Version
-	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.checkSecret(c.Name)); r != nil {
+	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.checkSecretIfPassword(c.Name)); r != nil {
 		return r
 	}
 	return ed.rollOut(c)
@@ -112,8 +112,8 @@ func (ed *secretEditor) rollOut(c PutSecret) *Rejected {
 	return nil
 }
 
-// inheritSignature copies the admitting signature key from an app's previous version to its new version, which has the
-// same package.
+// inheritSignature marks an app's new version as signed by the same key as its previous version, because both have the same
+// package.
 func (ed *secretEditor) inheritSignature(before App) {
 	e, _ := ed.state.apps.Get([]byte(before.Spec.Name))
 	if key := before.Signed[before.Version]; key != "" && e.Signed[e.Version] == "" {
@@ -139,8 +139,8 @@ func (ed *secretEditor) store(x Secret) *Rejected {
 	return nil
 }
 
-// checkLimits rejects a command that leaves too many or too large secrets. It runs after retireUnusedValues, so that a
-// value can be replaced in a full mesh.
+// checkLimits rejects a command that leaves too many or too large secrets. It runs after retireUnusedValues, so that a value
+// can still be replaced when the mesh is at the size limit.
 func (ed *secretEditor) checkLimits() *Rejected {
 	if !ed.tx.secretsChanged {
 		return nil
@@ -167,7 +167,7 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	if targets := TargetsUsing(ed.state, c.Name); len(targets) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by backup target %s; change or delete the target first", c.Name, strings.Join(targets, ", "))
 	}
-	if r := checkNotifySecret(ed.state, c.Name); r != nil {
+	if r := checkSecretUnusedByWebhooks(ed.state, c.Name); r != nil {
 		return r
 	}
 	if HookUses(ed.state, c.Name) {
@@ -180,7 +180,7 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	return nil
 }
 
-func (ed *secretEditor) markKeyShared(c ShareSecrets) *Rejected {
+func (ed *secretEditor) markHostHasWrappingKey(c ShareSecrets) *Rejected {
 	e, ok := ed.state.hosts.Get([]byte(c.Host))
 	if !ok {
 		return UnknownHost("share secrets with", c.Host)
@@ -203,7 +203,7 @@ func (ed *secretEditor) retireUnusedValues() {
 
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
 	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.ciphertextBytes() > maxTotalCiphertextBytes
-	ed.deleteUnusedSetSecrets(now, uses)
+	ed.deleteUnusedAppliedSecrets(now, uses)
 	for x := range radix.Values(ed.state.secrets.tree) {
 		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.isRetired() || v.Until <= now) })
 		if len(x.Values) == 1 || !due && !ed.tx.secretsChanged {
@@ -244,7 +244,7 @@ func (secrets Secrets) ciphertextBytes() (n int) {
 // it are not rolled back with the app.
 func (secrets Secrets) replaceRetiredValues(a App, version string) (spec intent.App, replaced bool) {
 	spec = withSecretVersions(a.Versions[version], func(name string, version int) int {
-		if secrets.isLive(name, version) {
+		if secrets.isCurrentOrInUse(name, version) {
 			return version
 		}
 		replaced = true
@@ -253,10 +253,10 @@ func (secrets Secrets) replaceRetiredValues(a App, version string) (spec intent.
 	return spec, replaced
 }
 
-// firstRetired returns the name of a secret whose value in spec is retired or deleted, or "".
-func (secrets Secrets) firstRetired(spec intent.App) string {
+// firstRetiredSecretName returns the name of a secret whose value in spec is retired or deleted, or "".
+func (secrets Secrets) firstRetiredSecretName(spec intent.App) string {
 	for _, name := range sortedKeys(spec.Secrets) {
-		if use := spec.Secrets[name]; !secrets.isLive(StoredSecret(name, use), use.Version) {
+		if use := spec.Secrets[name]; !secrets.isCurrentOrInUse(StoredSecret(name, use), use.Version) {
 			return name
 		}
 	}
@@ -267,11 +267,11 @@ func (secrets Secrets) firstRetired(spec intent.App) string {
 // The two differ after the rollout of a new value has failed.
 func (secrets Secrets) versionInUse(a App, name string) int {
 	version, _ := BoundSecret(a.Spec, name)
-	return cmp.Or(version, secrets.versionToBind(name))
+	return cmp.Or(version, secrets.versionForNextApply(name))
 }
 
-// proposedRollback sets Rollback.As if the target version uses secret values that are retired or deleted.
-func proposedRollback(s *State, c Rollback) Rollback {
+// withRollbackVersionName sets Rollback.As if the target version uses secret values that are retired or deleted.
+func withRollbackVersionName(s *State, c Rollback) Rollback {
 	a, _ := s.App(c.App)
 	if spec, replaced := s.secrets.replaceRetiredValues(a, cmp.Or(c.To, a.Earlier())); replaced {
 		c.As = s.VersionOf(spec)
@@ -279,9 +279,9 @@ func proposedRollback(s *State, c Rollback) Rollback {
 	return c
 }
 
-// resolveRollbackVersion returns the app and the version for a rollback to the version to. If that version uses retired
-// or deleted secret values, revive adds a version named as, which has the app's current values, and returns that
-// instead.
+// resolveRollbackVersion returns the app and the version that a rollback should use. That is normally the requested version,
+// "to". If it uses retired or deleted secret values, the result is instead a new version with the app's current values,
+// whose name is given by "as".
 func (secrets Secrets) resolveRollbackVersion(a App, to, as string) (App, string, *Rejected) {
 	spec, replaced := secrets.replaceRetiredValues(a, to)
 	if !replaced {
@@ -295,7 +295,7 @@ func (secrets Secrets) resolveRollbackVersion(a App, to, as string) (App, string
 		return a, to, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
 	case as == a.Version:
 		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
-			a.Spec.Name, to, secrets.firstRetired(a.Versions[to]))
+			a.Spec.Name, to, secrets.firstRetiredSecretName(a.Versions[to]))
 	}
 
 	a.Versions = maps.Clone(a.Versions)

@@ -10,11 +10,11 @@ import (
 // the value, it returns the value without Key and Sealed.
 type Reseal func(name string, saved SecretValue) SecretValue
 
-// WithSecrets returns c with only the secrets that present lacks or cannot decrypt, and the names of those that cannot
-// be recovered. readable reports whether the mesh has the key of a value.
+// WithSecrets returns c with only the secrets that the present state lacks or cannot decrypt, and the names of those that
+// cannot be recovered. readable reports whether the mesh has the key of a value.
 //
-// A secret that present can read keeps its value, because the services that check it are not rolled back with the
-// snapshot. The saved apps are bound to that value.
+// A secret that the present mesh can decrypt keeps its value, because the services that check it are not rolled back with
+// the snapshot. The saved apps are changed to use that value.
 func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, reseal Reseal) (_ Restore, lost []string) {
 	saved, restored := c.Secrets, map[string]bool{}
 	c.Secrets = nil
@@ -28,7 +28,7 @@ func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, re
 			x.Values[i] = reseal(x.Name, v)
 		}
 		if v, _ := x.Value(x.Current); v.Key == "" {
-			if OwnSecret(x.Name) { // the leader replaces it
+			if OwnSecret(x.Name) { // the leader replaces a lost certificate or key of the mesh by itself
 				continue
 			}
 			if lost = append(lost, x.Name); ok {
@@ -40,14 +40,14 @@ func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, re
 
 	c.Apps = slices.Clone(c.Apps)
 	for i, a := range c.Apps {
-		c.Apps[i] = rebindSavedApp(present, a, restored)
+		c.Apps[i] = withPresentSecretVersions(present, a, restored)
 	}
 	return c, lost
 }
 
-// rebindSavedApp returns a saved app that uses the secret versions of the state present, except for the secrets in
-// restored.
-func rebindSavedApp(present *State, a App, restored map[string]bool) App {
+// withPresentSecretVersions changes an app from a snapshot to use the present state's versions of its secrets. Secrets that are
+// themselves being restored keep their saved versions.
+func withPresentSecretVersions(present *State, a App, restored map[string]bool) App {
 	now, _ := present.App(a.Spec.Name)
 	differs := false
 	rebind := func(name string, version int) int {
@@ -76,7 +76,7 @@ func rebindSavedApp(present *State, a App, restored map[string]bool) App {
 	return a
 }
 
-// restore stores the secrets of a Restore.
+// restore stores the secrets that a Restore command carries.
 func (ed *secretEditor) restore(saved []Secret) *Rejected {
 	for _, x := range saved {
 		have, _ := ed.state.secrets.Get(x.Name)

@@ -10,8 +10,8 @@ import (
 
 // This file handles the secrets that are sent as part of an apply. They belong to the apply's set.
 
-// Owner returns the set whose apply may change the secret. It is empty if a user has set the
-// current value by hand.
+// Owner returns the set of declarations that the secret belongs to; applying that set may change the secret. The result is
+// empty if a user has set the current value by hand.
 func (secret Secret) Owner() string {
 	if v, _ := secret.Value(secret.Current); v.Declared {
 		return secret.Set
@@ -19,7 +19,8 @@ func (secret Secret) Owner() string {
 	return ""
 }
 
-// Bound returns the intents of c with each secret of an app at the version that is current after c.
+// Bound returns the command's declarations, with every secret of every app set to the version that will be current once the
+// command is applied.
 func (c PutIntents) Bound(s *State) intent.Intents {
 	in := s.secrets.Bind(c.Intents)
 	for i, spec := range in.Apps {
@@ -28,7 +29,7 @@ func (c PutIntents) Bound(s *State) intent.Intents {
 	return in
 }
 
-// secretChanges returns a change for each secret that put adds or gives a new value.
+// secretChanges returns a change for each secret that the command adds or gives a new value.
 func secretChanges(s *State, put PutIntents) (list []intent.Change) {
 	for _, name := range sortedKeys(put.Secrets) {
 		change := intent.Change{Op: intent.OpAdd, Kind: intent.ChangeSecret, Name: name, Fields: []intent.FieldChange{}}
@@ -77,9 +78,9 @@ func MeshUses(s *State, secret string) bool {
 	return len(TargetsUsing(s, secret))+len(NotifiesUsing(s, secret)) > 0 || HookUses(s, secret)
 }
 
-// deleteUnusedSetSecrets deletes the secrets of sets that have been unused for retiredSeconds. They are kept that long
-// because the data of a deleted app may still need them.
-func (ed *secretEditor) deleteUnusedSetSecrets(now int64, uses func() map[string][]SecretUse) {
+// deleteUnusedAppliedSecrets deletes the secrets that were applied with a set of apps and have been unused for retiredSeconds.
+// They are kept that long because the data of a deleted app may still need them.
+func (ed *secretEditor) deleteUnusedAppliedSecrets(now int64, uses func() map[string][]SecretUse) {
 	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x
 		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {

@@ -8,7 +8,7 @@ import (
 // MaxSenses limits the user-defined senses of a mesh. Every host holds them all.
 const MaxSenses = 100
 
-// Sense is a declared sense as stored.
+// Sense is the stored form of a user-defined sense: a source of variables for the conditions of reflexes.
 type Sense struct {
 	Spec     intent.Sense `json:"spec"`
 	Set      string       `json:"set,omitempty"`
@@ -45,8 +45,8 @@ type senseEditor struct {
 	tx    *txn
 }
 
-// store stores the already validated senses of an apply. With Prune it also deletes the other senses of the apply's
-// set.
+// store stores the already validated senses of a PutIntents command. With c.Prune it also deletes the senses of c.Set that
+// the command does not name.
 func (ed *senseEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Senses {
@@ -89,7 +89,7 @@ func (ed *senseEditor) put(spec intent.Sense, set string) {
 		return
 	}
 	ed.state.senses, ed.tx.changed = insert(ed.state.senses, spec.Name, &next), true
-	if !same { // if only the set changed, the hosts need no update
+	if !same { // hosts need no update if the sense only moved to another set of declarations
 		ed.tx.markAllHostsChanged()
 	}
 }

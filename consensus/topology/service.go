@@ -27,18 +27,18 @@ type Service struct {
 	Ports []ServicePort `json:"ports"`
 }
 
-// ServicePort maps a number at the service address to the port Name of the copies.
+// ServicePort maps a port number at the service address to a named port of the copies.
 type ServicePort struct {
 	Name     string `json:"name"`
 	Number   int    `json:"number"`
-	Protocol string `json:"protocol,omitempty"` // as in intent.Port
+	Protocol string `json:"protocol,omitempty"` // the transport protocol, as declared in intent.Port
 	Former   bool   `json:"former,omitempty"`   // the app no longer declares this name at this number
 
-	Publish netip.AddrPort `json:"publish,omitzero"` // see intent.Port.Published
-	Count   int            `json:"count,omitempty"`  // with Publish; as in intent.Port
-	Local   bool           `json:"local,omitempty"`  // likewise
+	Publish netip.AddrPort `json:"publish,omitzero"` // the host address and port at which the port is published, if any
+	Count   int            `json:"count,omitempty"`  // number of consecutive ports that are published; see intent.Port.Count
+	Local   bool           `json:"local,omitempty"`  // whether only hosts that run a copy answer on the published port
 
-	Selected bool `json:"selected,omitempty"` // a check chooses the copies behind it
+	Selected bool `json:"selected,omitempty"` // whether a check selects which copies get this port's connections
 }
 
 // Port returns the service port in the form of a declaration.

@@ -8,7 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// PeerService returns the name of the Service of one copy: "db.0". No app has such a name.
+// PeerService returns the name under which a single copy's service address is stored, such as "db.0". It cannot collide with
+// an app name.
 func PeerService(key CopyKey) string { return key.App + "." + strconv.Itoa(key.N) }
 
 // ParsePeerService is the inverse of PeerService. For the name of an app it returns that app, and false.
@@ -65,8 +66,8 @@ func (ed *serviceEditor) updateCopyServices(spec intent.App) *Rejected {
 
 // PeerStatus is the name and address of one copy of an app with intent.Port.Peers.
 type PeerStatus struct {
-	Name  string         `json:"name"` // 0.copies.db.main.internal
-	Addr  string         `json:"addr"` // these two are as in ServiceStatus
+	Name  string         `json:"name"` // the copy's DNS name, such as 0.copies.db.main.internal
+	Addr  string         `json:"addr"` // Addr and Addr6 are the copy's own IPv4 and IPv6 service addresses
 	Addr6 string         `json:"addr6"`
 	Ports map[string]int `json:"ports"`
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
-// would not be declared, or repeat a service name. The proposer calls it; Apply does not.
+// CheckDependencies rejects an apply if one of its apps depends on an app or port that would not be declared, or has a
+// duplicate service name. A dependency is a reference or an entry in "after". The proposer calls CheckDependencies; Apply
+// does not.
 func CheckDependencies(s *State, put PutIntents) *Rejected {
 	if r := checkServiceNamesUnique(s, put); r != nil {
 		return r

@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Prunes reports whether the command would delete the given app of the given set, if its intents do not declare the
-// app.
+// Prunes reports whether an existing app in the given set is subject to the command's pruning. Such an app is deleted unless
+// the command declares it.
 func (c PutIntents) Prunes(set, app string) bool {
 	return c.Prune && c.Set != "" && set == c.Set && !slices.Contains(c.Keep, app)
 }
 
-// CheckTaking rejects an apply for one set that declares intents which belong to another set. The proposer calls it.
+// CheckTaking rejects an apply that would move declarations from another set into the given one. The proposer calls it.
 // Apply does not, because the logs of earlier releases contain such commands.
 func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 	same := RepeatedHostBlocks(s, in)
@@ -27,7 +27,8 @@ func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 	return nil
 }
 
-// Taking returns the rejection for an apply of set that declares the intent key, which belongs to the set owner.
+// Taking returns the rejection for an apply that would take a declaration away from another set. key identifies the
+// declaration, owner is its current set, and set is the one being applied.
 func Taking(set, owner, key string) *Rejected {
 	if name, ok := strings.CutPrefix(key, intent.ChangeHost+"/"); ok {
 		return reject(RejectConflict, "apply set %s: the set %s declares host %q differently; change the block there, or say --take to replace it and move it to %[1]s", Clip(set), owner, name)
@@ -77,7 +78,7 @@ func (ed *appEditor) stopUntilDataCopied(apps []string) {
 	}
 }
 
-// unplaceAll removes the placements of an app. Its homes stay.
+// unplaceAll removes the placements of an app. The records of where its data is stay.
 func (ed *appEditor) unplaceAll(app string) {
 	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, app)) {
 		ed.tx.unplace(p.Key())

@@ -24,13 +24,13 @@ const (
 // package stays admitted: restarts, moves, recovery and automatic rollbacks are not checked.
 type Signing struct {
 	Required bool         `json:"required,omitempty"` // a package must be signed by one of Keys
-	Keys     []SigningKey `json:"keys,omitempty"`     // trusted now, by name
+	Keys     []SigningKey `json:"keys,omitempty"`     // the currently trusted keys, sorted by name
 }
 
 // SigningKey is a public key whose signatures count.
 type SigningKey struct {
 	Name string `json:"name"`
-	Key  string `json:"key"` // one line, in the proposer's format
+	Key  string `json:"key"` // the public key as one line of text, which only the proposing agent parses
 }
 
 // Signature is a package signature that was valid when it was stored.
@@ -106,8 +106,9 @@ type keyring struct {
 	signatures radix.Tree[*Signature] // by signatureKey
 }
 
-// admittingKey returns the first trusted key, by name, that has signed all of the packages, or "".
-func (kr *keyring) admittingKey(digests ...string) string {
+// trustedKeyThatSignedAll returns a trusted key that has signed all of the packages, or "". If several have, it returns the one whose
+// name sorts first.
+func (kr *keyring) trustedKeyThatSignedAll(digests ...string) string {
 	for _, k := range kr.policy.Keys {
 		if kr.hasSignedAll(k.Key, digests) {
 			return k.Key
@@ -138,13 +139,13 @@ func (kr *keyring) refuseUnsigned(spec intent.App) (list []Refusal) {
 	}
 	digests := packagesNeedingSignature(spec)
 	for _, digest := range digests {
-		if kr.admittingKey(digest) == "" {
+		if kr.trustedKeyThatSignedAll(digest) == "" {
 			list = append(list, Refusal{spec.Name, digest, fmt.Sprintf(
 				"package %s is not signed by a key that this mesh trusts (%s), and signatures are required; sign it and say ganglion artifact sign %s --signature FILE",
 				shortDigest(digest), kr.policy.keyNames(), digest)})
 		}
 	}
-	if list == nil && len(digests) > 1 && kr.admittingKey(digests...) == "" {
+	if list == nil && len(digests) > 1 && kr.trustedKeyThatSignedAll(digests...) == "" {
 		return []Refusal{{App: spec.Name, Reason: "its packages are signed by different keys; sign all of these with one key: " + strings.Join(digests, " ")}}
 	}
 	return list
@@ -154,19 +155,19 @@ func isDigest(s string) bool { return len(s) == len("sha256:")+64 && strings.Has
 
 func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
 
-// needsAdmission reports whether applying an app adds, changes or retries it. Only then is its
+// needsPolicyCheck reports whether applying an app adds, changes or retries it. Only then is its
 // package checked.
-func (s *State) needsAdmission(spec intent.App) bool {
+func (s *State) needsPolicyCheck(spec intent.App) bool {
 	e, ok := s.apps.Get([]byte(spec.Name))
 	return !ok || !sameEncoding(e.Spec, spec) || e.TriesAgain()
 }
 
-// signedVersions returns a.Signed with an entry for the key that admits version. It returns a.Signed unchanged if
-// signatures are optional or no key admits the version.
-func (kr *keyring) signedVersions(a App, version string) map[string]string {
+// withSignerOfVersion returns the map a.Signed, plus an entry for the trusted key that has signed the given version. It returns
+// the map unchanged if signatures are optional or there is no such key.
+func (kr *keyring) withSignerOfVersion(a App, version string) map[string]string {
 	key := ""
 	if kr.policy.Required {
-		key = kr.admittingKey(packagesNeedingSignature(a.Versions[version])...)
+		key = kr.trustedKeyThatSignedAll(packagesNeedingSignature(a.Versions[version])...)
 	}
 	if key == "" || a.Signed[version] == key {
 		return a.Signed
@@ -223,8 +224,8 @@ func (s HostAssignments) Admission(digest string) (*Signature, error) {
 	return nil, nil
 }
 
-// knownSignedVersions returns the entries of a restored app's Signed whose signatures are in the keyring.
-func (kr *keyring) knownSignedVersions(a App) map[string]string {
+// versionsWithStoredSignature filters the Signed map of a restored app down to the versions whose signatures are in the keyring.
+func (kr *keyring) versionsWithStoredSignature(a App) map[string]string {
 	var signed map[string]string
 	for _, version := range sortedKeys(a.Signed) {
 		if kr.hasSignedAll(a.Signed[version], packagesNeedingSignature(a.Versions[version])) {

@@ -88,9 +88,9 @@ type hostImage struct {
 
 // fileFormat identifies a file format with a header and a checksum.
 type fileFormat struct {
-	magic       string // of 8 bytes
+	magic       string // the 8 bytes with which the file begins
 	version     uint32
-	description string // in errors
+	description string // what error messages call a file of this format
 }
 
 // stateFormat is the file format of a State. It is never modified.
@@ -98,7 +98,7 @@ var stateFormat = fileFormat{snapshotMagic, snapshotVersion, "a snapshot of a to
 
 // Write writes the state. Equal states write equal bytes.
 func (s *State) Write(w io.Writer) error {
-	if err := stateFormat.write(w, s.toImage()); err != nil {
+	if err := stateFormat.write(w, s.toSerializedForm()); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
@@ -123,7 +123,7 @@ func (f fileFormat) write(w io.Writer, content any) error {
 	return err
 }
 
-func (s *State) toImage() image {
+func (s *State) toSerializedForm() image {
 	im := image{
 		Revision: s.revision, Era: s.era, Level: s.level, MeshID: s.meshID, MeshName: s.meshName, Trust: s.trust,
 		Apps: s.Apps(), Placements: s.Placements(), Tokens: s.Tokens(), Leases: s.Leases(), Revoked: slices.Collect(radix.Values(s.revoked)),
@@ -165,7 +165,8 @@ func Read(r io.Reader) (*State, error) {
 	return s, nil
 }
 
-// explainEOF explains an unexpected end of file as "it is " followed by meaning. It returns other errors unchanged.
+// explainEOF wraps an EOF error in a message that says what it means for the file, such as "it is cut short". It returns
+// other errors unchanged.
 func explainEOF(err error, meaning string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("it is %s (%w)", meaning, err)

@@ -20,27 +20,27 @@ const (
 	ReachPart  Reach = "part"
 	ReachAll   Reach = "all"
 	ReachTaken Reach = "reverted"
-	ReachDone  Reach = "done" // only in SetStage: staging ends
+	ReachDone  Reach = "done" // ends the staged rollout; used only in a SetStage command
 )
 
-// maxStageActions limits the actions that a Stage records. The action budget allows fewer actions than this during the
-// time in which they are relevant.
+// maxStageActions limits how many actions a Stage records. No relevant action is dropped, because the action budget allows
+// fewer than this in the time for which they matter.
 const maxStageActions = 512
 
 // Stage tracks the staged rollout of a new or changed reflex with mesh-wide actions, until it is in force everywhere.
 // On the hosts that it has not reached, the new version only reports its actions, and Former is in force.
 type Stage struct {
-	Rule  string   `json:"rule"`  // as RuleKey names it
+	Rule  string   `json:"rule"`  // the reflex's name, in the format of RuleKey
 	Begun uint64   `json:"begun"` // the index of the declaration, which identifies the version
 	Step  uint64   `json:"step"`  // the index at which the stage got its current Reach
 	Reach Reach    `json:"reach,omitempty"`
-	Hosts []string `json:"hosts,omitempty"` // on which it is in force, of ReachHost and ReachPart; sorted
+	Hosts []string `json:"hosts,omitempty"` // sorted hosts on which the new version is in force, during ReachHost and ReachPart
 	First string   `json:"first,omitempty"` // the host that was chosen first
-	Zone  string   `json:"zone,omitempty"`  // the zone of Hosts; empty: they are a share of all hosts
-	Why   string   `json:"why,omitempty"`   // why it was reverted, for ReachTaken
+	Zone  string   `json:"zone,omitempty"`  // the zone that Hosts are in; empty if they are a sample of all hosts
+	Why   string   `json:"why,omitempty"`   // why the new version was reverted; set only with ReachTaken
 	// Former is the last version that was in force everywhere, or nil.
 	Former *intent.Reflex `json:"former,omitempty"`
-	Acts   []StageAct     `json:"acts,omitempty"` // its mesh-wide actions, in order
+	Acts   []StageAct     `json:"acts,omitempty"` // the mesh-wide actions that the new version has taken, oldest first
 }
 
 // StageAct is a mesh-wide action of a staged reflex.
@@ -60,7 +60,7 @@ type RuleRef struct {
 // Expect.
 type SetStage struct {
 	Rule   string   `json:"rule"`
-	Expect uint64   `json:"expect"` // Stage.Step
+	Expect uint64   `json:"expect"` // the Stage.Step index that the proposer saw
 	Reach  Reach    `json:"reach,omitempty"`
 	Hosts  []string `json:"hosts,omitempty"`
 	First  string   `json:"first,omitempty"`
@@ -72,9 +72,9 @@ type SetStage struct {
 type RuleStage struct {
 	Rule    string         `json:"rule"`
 	Begun   uint64         `json:"begun"`
-	InForce bool           `json:"in_force,omitempty"` // here
+	InForce bool           `json:"in_force,omitempty"` // whether the new version is in force on this host
 	Why     string         `json:"why,omitempty"`      // the progress, as text
-	Former  *intent.Reflex `json:"former,omitempty"`   // in force here instead
+	Former  *intent.Reflex `json:"former,omitempty"`   // the earlier version, if it is in force on this host instead
 }
 
 // RuleKey returns the name by which hosts know a reflex: "app/reflex", or "reflex" outside of
@@ -183,15 +183,15 @@ func reflexKeys(in intent.Intents) (keys []string) {
 	return keys
 }
 
-// stageEditor begins, advances and ends the stages of reflexes.
-type stageEditor struct {
+// reflexStageEditor begins, advances and ends the stages of reflexes.
+type reflexStageEditor struct {
 	state *State
 	tx    *txn
 }
 
 // beginStages begins a staged rollout for each reflex with mesh-wide actions that c adds or changes. oldApps and
 // oldReflexes hold the declarations from before c.
-func (ed *stageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldReflexes radix.Tree[*Reflex], c PutIntents) {
+func (ed *reflexStageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldReflexes radix.Tree[*Reflex], c PutIntents) {
 	old := &State{apps: oldApps, reflexes: oldReflexes}
 	for _, key := range reflexKeys(c.Intents) {
 		spec, ok := ed.state.reflexByKey(key)
@@ -201,13 +201,13 @@ func (ed *stageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldReflexes ra
 		former, had := old.reflexByKey(key)
 		st, staged := ed.state.stages.Get([]byte(key))
 		if had && sameEncoding(former, spec) && !(staged && st.Reach == ReachTaken) {
-			continue // it keeps its stage
+			continue // an unchanged reflex keeps its stage
 		}
 
 		next := Stage{Rule: key, Begun: ed.tx.index, Step: ed.tx.index}
 		switch {
 		case staged:
-			next.Former = st.Former // the version in between was never in force everywhere
+			next.Former = st.Former // skip the version being replaced, which was never in force everywhere
 		case had:
 			next.Former = &former
 		}
@@ -225,13 +225,13 @@ func (ed *stageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldReflexes ra
 	ed.dropObsoleteStages()
 }
 
-func (ed *stageEditor) drop(rule string) {
+func (ed *reflexStageEditor) drop(rule string) {
 	ed.state.stages = remove(ed.state.stages, rule)
 	ed.tx.markAllHostsChanged()
 }
 
 // dropObsoleteStages deletes the stages of removed reflexes.
-func (ed *stageEditor) dropObsoleteStages() {
+func (ed *reflexStageEditor) dropObsoleteStages() {
 	for _, st := range ed.state.Stages() {
 		if _, ok := ed.state.reflexByKey(st.Rule); !ok {
 			ed.drop(st.Rule)
@@ -239,7 +239,7 @@ func (ed *stageEditor) dropObsoleteStages() {
 	}
 }
 
-func (ed *stageEditor) advanceStage(c SetStage) *Rejected {
+func (ed *reflexStageEditor) advanceStage(c SetStage) *Rejected {
 	old, ok := ed.state.stages.Get([]byte(c.Rule))
 	switch {
 	case !ok:
@@ -270,7 +270,7 @@ func (ed *stageEditor) advanceStage(c SetStage) *Rejected {
 }
 
 // recordAction checks an action against the stage of its reflex, and records it there.
-func (ed *stageEditor) recordAction(ref RuleRef, host string) *Rejected {
+func (ed *reflexStageEditor) recordAction(ref RuleRef, host string) *Rejected {
 	if why := ed.state.Refuses(ref, host); why != "" {
 		return reject(RejectConflict, "act on host %s: %s", Clip(host), why)
 	}
@@ -286,7 +286,7 @@ func (ed *stageEditor) recordAction(ref RuleRef, host string) *Rejected {
 
 // restore replaces the stages with those of a backup. Unfinished stages start over, because
 // their results since the backup are unknown.
-func (ed *stageEditor) restore(saved []Stage) {
+func (ed *reflexStageEditor) restore(saved []Stage) {
 	ed.state.stages = radix.Tree[*Stage]{}
 	for _, st := range saved {
 		if _, ok := ed.state.reflexByKey(st.Rule); !ok {

@@ -20,7 +20,7 @@ const (
 // The zero value is the default.
 type ReflexStage struct {
 	Off bool            `json:"off,omitempty"` // declared reflexes are in force everywhere at once
-	For intent.Duration `json:"for,omitempty"` // 0: the default
+	For intent.Duration `json:"for,omitempty"` // duration of each stage; 0 means the default
 }
 
 // SetReflexStage changes the mesh setting reflex_stage. The new value also applies to stages that are under way.

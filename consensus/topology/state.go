@@ -17,7 +17,7 @@ import (
 type State struct {
 	revision uint64
 	era      uint64
-	level    uint // see Level
+	level    uint // the feature level that all voters understand
 	meshID   string
 	meshName string
 	trust    Trust
@@ -38,32 +38,32 @@ type State struct {
 	services     radix.Tree[*Service] // by app
 
 	network   NetworkSettings
-	lastBlock int // the last Host.Block that was given; 0: no app has needed one yet
+	lastBlock int // number of the address block last assigned to a host; 0 if no app has needed one
 
 	apps         radix.Tree[*AppEntry]
 	hosts        radix.Tree[*hostEntry]
 	copies       radix.Tree[*Placement] // by copyKey
-	copiesByHost radix.Tree[*Placement] // the same, by host and copyKey
-	orphans      orphanSet
+	copiesByHost radix.Tree[*Placement] // all placements, keyed by host and then by copy
+	orphans      orphanedCopySet
 	transfers    radix.Tree[*AppTransfer] // by copyKey
 	mirrors      mirrorIndex
-	groups       map[string]*Group // by member; replaced, never changed
+	groups       map[string]*Group // the group of each grouped app; the map is replaced, never modified
 	tokens       radix.Tree[PutToken]
 	leases       radix.Tree[*Lease]     // by app
 	revoked      radix.Tree[Revocation] // by host id
 
 	outbox   outbox
-	reflexes radix.Tree[*Reflex] // outside of apps, by name
+	reflexes radix.Tree[*Reflex] // reflexes declared outside of apps, keyed by name
 	senses   radix.Tree[*Sense]  // by name
 
-	programs radix.Tree[*Program]      // by set
+	programs radix.Tree[*Program]      // live programs, keyed by the set of apps that each one owns
 	targets  radix.Tree[*BackupTarget] // by name
 
 	ingress *Ingress   // nil if none is declared; replaced, never changed
-	routes  []AppRoute // of all apps, by name and path; replaced, never changed
+	routes  []AppRoute // routes of all apps, sorted by name and path; replaced, never modified
 
 	certificates certificateSet
-	notifies     notifySet
+	notifies     notifyDeclarations
 
 	hostBlocks   radix.Tree[*HostBlock]
 	settingsTurn string
@@ -164,10 +164,10 @@ func (s *State) Host(name string) (Host, bool) {
 	return e.Host, true
 }
 
-// Token returns a join token by its id.
+// Token returns a join token or an operator's token by its id.
 func (s *State) Token(id string) (PutToken, bool) { return s.tokens.Get([]byte(id)) }
 
-// Tokens returns all join tokens by id.
+// Tokens returns all join tokens and operators' tokens, sorted by id.
 func (s *State) Tokens() []PutToken {
 	list := make([]PutToken, 0, s.tokens.Len())
 	for t := range radix.Values(s.tokens) {

@@ -26,9 +26,9 @@ const SettingTokens = "tokens"
 // never expires. Times are Unix milliseconds by the clock of a leader.
 type TokenTerms struct {
 	Expires int64  `json:"expires,omitempty"` // 0: never
-	Uses    int    `json:"uses,omitempty"`    // how many keys the token admits; 0: any number
+	Uses    int    `json:"uses,omitempty"`    // how many hosts or operator logins the token admits; 0 means any number
 	Host    string `json:"host,omitempty"`    // the only name under which a host may join
-	Worker  bool   `json:"worker,omitempty"`  // its hosts are workers
+	Worker  bool   `json:"worker,omitempty"`  // whether hosts that join with the token become workers
 
 	// Operator and Rights are set for the token of an operator, which admits no host. The operator's certificates name
 	// the token, and are valid only while the token is.
@@ -39,7 +39,7 @@ type TokenTerms struct {
 
 	Created  int64    `json:"created,omitempty"`
 	By       string   `json:"by,omitempty"`
-	Keys     []string `json:"keys,omitempty"` // ids of the admitted keys; only with Uses
+	Keys     []string `json:"keys,omitempty"` // ids of the keys admitted so far; recorded only if Uses sets a limit
 	LastUsed int64    `json:"last_used,omitempty"`
 }
 
@@ -47,7 +47,7 @@ type TokenTerms struct {
 // none.
 type UseToken struct {
 	ID  string `json:"id"`
-	Key string `json:"key"` // its id
+	Key string `json:"key"` // id of the public key
 }
 
 // terms returns the terms of a token; all are zero if it has none.
@@ -190,8 +190,8 @@ func (ed *tokenEditor) drop(c DropToken) *Rejected {
 	return nil
 }
 
-// recordTokenChange marks the state as changed, and from AccessLevel on records a fact about the token. The arguments
-// describe the token before and after the change.
+// recordTokenChange marks the state as changed. From feature level AccessLevel on, it also records a fact about the token.
+// The arguments describe the token before and after the change.
 func (ed *tokenEditor) recordTokenChange(oldDescription, newDescription string) {
 	if ed.tx.changed = true; ed.state.level >= AccessLevel {
 		ed.tx.addSettingFact(SettingTokens, oldDescription, newDescription)
@@ -202,11 +202,11 @@ func (ed *tokenEditor) use(c UseToken) *Rejected {
 	if c.Key == "" || len(c.Key) > MaxID {
 		return reject(RejectInvalid, "use token %s: key id must have 1 to %d bytes", c.ID, MaxID)
 	}
-	return ed.spendUse(c.ID, "", c.Key)
+	return ed.consumeTokenUse(c.ID, "", c.Key)
 }
 
-// spendUse counts one use of a token by a key. host is the name of the joining host, or "" for an operator.
-func (ed *tokenEditor) spendUse(id, host, key string) *Rejected {
+// consumeTokenUse counts one use of a token by a key. host is the name of the joining host, or "" for an operator.
+func (ed *tokenEditor) consumeTokenUse(id, host, key string) *Rejected {
 	was, ok := ed.state.Token(id)
 	if !ok {
 		return reject(RejectConflict, "token %s was revoked; make another with ganglion token create", id)
@@ -227,7 +227,8 @@ func (ed *tokenEditor) spendUse(id, host, key string) *Rejected {
 	return nil
 }
 
-// requesterForHistory returns the requester for Applied.By. Voters below AccessLevel do not know the field.
+// requesterForHistory returns the requester to record in an app's history. It returns "" below feature level AccessLevel,
+// where voters do not know the field Applied.By.
 func (t *txn) requesterForHistory() string {
 	if t.state.level < AccessLevel {
 		return ""

@@ -12,8 +12,8 @@ type Transfer struct {
 	N     int    `json:"n"`
 	From  string `json:"from"`
 	To    string `json:"to"`
-	Final bool   `json:"final,omitempty"` // the copy has stopped on From, so the next copy pass is the last
-	// Empty is set if the copy is to start on To without its data. Nothing is copied.
+	Final bool   `json:"final,omitempty"` // the copy has stopped on the source host, so the next sync pass is the last
+	// Empty is set if the copy is to start on the target host without its data. Nothing is copied.
 	Empty bool `json:"empty,omitempty"`
 	// Paced is set if the copy may be stopped only within the disruption budget, as in a drain.
 	Paced bool `json:"paced,omitempty"`
@@ -37,30 +37,31 @@ type TransferOrder struct {
 	App string `json:"app"`
 	Transfer
 	Spec    intent.App `json:"spec"`
-	Created uint64     `json:"created"` // see Assignment.Created
-	// Data and Checkpoint identify the data to send. They are set if the source host may have no Assignment for the
-	// copy: in a group, and with Unplaced.
+	Created uint64     `json:"created"` // App.Created, which distinguishes the app from a deleted one of the same name
+	// Data and Checkpoint identify the data to send. They are set for a member of a group and for an unplaced copy, because
+	// the source host may have no Assignment for those.
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
-	// Load is the command that loads the dump: intent.Dump.Restore of the app that Source.Dump names.
+	// Load is the command that loads a database dump. It comes from the backup settings of the app named in Source.Dump.
 	Load []string `json:"load,omitempty"`
 }
 
 // TransferObs is the progress of a Transfer, as the receiving host reports it.
 type TransferObs struct {
-	Synced bool   // one whole pass is done: the copy may be stopped
-	Done   bool   // a whole pass that began after Final was seen is done, and durable
+	Synced bool   // one full sync pass has finished, so the copy may be stopped
+	Done   bool   // a full sync pass that began after the copy stopped has finished and is durable
 	Bytes  int64  // copied so far
-	Total  int64  // to be copied
+	Total  int64  // total number of bytes to copy
 	Why    string // why the transfer is stalled
 }
 
-// Rehomed describes a copy that a Place starts away from its home, or on recovered data. Transfer is the id of the
-// transfer that brought the data. If it is 0, the home is lost and the copy starts empty.
+// Rehomed describes a copy that a Place command starts on a host other than the one that had its data, or on recovered data.
+// Transfer is the id of the transfer that brought the data. If it is 0, the old host is lost and the copy starts empty.
 type Rehomed struct {
 	Copy     CopyKey `json:"copy"`
 	Transfer uint64  `json:"transfer,omitempty"`
-	// Host is set for a group member that the Place does not start. Only the member's home moves to Host.
+	// Host is set for a group member that the Place command does not start. It becomes the recorded location of that
+	// member's data.
 	Host string `json:"host,omitempty"`
 }
 
@@ -71,13 +72,13 @@ type MoveCopy struct {
 	N        int    `json:"n"`
 	Host     string `json:"host"`
 	Empty    bool   `json:"empty,omitempty"`
-	Paced    bool   `json:"paced,omitempty"`    // see Transfer.Paced
-	Unplaced bool   `json:"unplaced,omitempty"` // see Transfer.Unplaced
-	// Restore gives a new home to a copy whose host was removed. The copy waits there until a user has put its files in
-	// place.
+	Paced    bool   `json:"paced,omitempty"`    // stop the copy only within the disruption budget, as in a drain
+	Unplaced bool   `json:"unplaced,omitempty"` // move only the data of a copy that has no placement
+	// Restore reassigns a copy whose host was removed to the target host. The copy waits there until a user has put its
+	// files in place.
 	Restore bool `json:"restore,omitempty"`
-	// With is the id of the transfer of another member of the copy's group. The leader sets it to make this copy move
-	// along.
+	// With is set by the leader to make this copy move along with its group. It is the id of another group member's
+	// transfer.
 	With uint64 `json:"with,omitempty"`
 
 	Source Source `json:"source,omitzero"`
@@ -90,7 +91,8 @@ type SetTransfer struct {
 	ID    uint64  `json:"id"`
 	Final bool    `json:"final,omitempty"`
 	Ended string  `json:"ended,omitempty"`
-	// Arrived ends a recovery or an Unplaced transfer without placing the copy: the target becomes its home.
+	// Arrived completes a recovery, or the transfer of an unplaced copy. It records that the data is on the target host,
+	// without placing the copy.
 	Arrived bool `json:"arrived,omitempty"`
 }
 
@@ -110,7 +112,7 @@ func (s *State) Transfers() []AppTransfer { return listValues(s.transfers) }
 type transferEditor struct {
 	state *State
 	tx    *txn
-	homes *homeEditor
+	homes *dataLocationEditor
 }
 
 func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
@@ -131,7 +133,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	case c.Source != Source{}:
 		return ed.beginRecovery(e, host.Host, c)
 	case e.Spec.PerHost:
-		return ed.movePerHost(e, host.Host, c)
+		return ed.movePerHostCopy(e, host.Host, c)
 	case c.N < 0 || c.N >= intent.MaxCopies:
 		return unknownCopy("move", key)
 	case c.Empty && !e.KeepsData():
@@ -141,7 +143,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	p, placed := ed.state.copies.Get(copyKey(key))
 	switch {
 	case c.Restore:
-		return ed.rehomeForManualRestore(e, host.Host, key)
+		return ed.reassignForManualRestore(e, host.Host, key)
 	case placed && p.Surge:
 		return unknownCopy("move", key)
 	case placed && p.Host == c.Host:
@@ -165,19 +167,19 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 		return nil
 	}
 	ed.end(key)
-	ed.setStayReason(key, "")
+	ed.setMoveFailureReason(key, "")
 	ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: p.Host, To: c.Host, Empty: c.Empty, Paced: c.Paced}})
 	return nil
 }
 
-// movePerHost gives a new home to a per-host copy whose data is on a host outside the mesh, as after a restore into a
-// new mesh. With Empty and a target that already has a copy, it only forgets the old data.
-func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejected {
+// movePerHostCopy reassigns a per-host copy whose data is on a host outside the mesh, as after a restore into a new mesh. If
+// c.Empty is set and the target host already has a copy, it only forgets the old data.
+func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	old, had := e.Home(c.N)
 	own := slices.IndexFunc(e.Homes, func(h Home) bool { return h.IsOn(host) })
 	switch {
-	case ed.state.level < RetentionLevel: // earlier releases reject each such command
+	case ed.state.level < RetentionLevel: // rejected below, because earlier releases never move a per-host copy
 	case had && old.IsOn(host) && c.Empty:
 		ed.startEmptyIfDataMissing(e, key)
 		return nil
@@ -185,7 +187,7 @@ func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejec
 	case c.Restore && own >= 0:
 		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host", key, host.Name, CopyKey{c.App, e.Homes[own].N})
 	case c.Restore:
-		return ed.rehomeForManualRestore(e, host, key)
+		return ed.reassignForManualRestore(e, host, key)
 	case c.Empty && own >= 0:
 		ed.homes.setHomes(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
 		return nil
@@ -195,7 +197,8 @@ func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejec
 	return reject(RejectInvalid, "move copy %s: its app has a copy on every host", key)
 }
 
-// startEmptyIfDataMissing lets a copy whose data is missing start empty on its home. It never discards intact data.
+// startEmptyIfDataMissing lets a copy whose data is missing start with empty volumes on the same host. It never discards
+// intact data.
 func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 	h, _ := e.Home(key.N)
 	if h.Checkpoint.Missing == "" {
@@ -203,7 +206,7 @@ func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 	}
 	h.Began = ed.homes.emptyVolumesCause(e.App, h)
 	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
-	h.Holders = nil // the holders set their mirrors aside
+	h.Holders = nil // makes the hosts with a mirror of the old data set it aside
 	ed.homes.setHomes(e, e.withHome(h))
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
@@ -219,9 +222,9 @@ func (ed *transferEditor) cancelMove(p Placement) {
 	}
 }
 
-// rehomeForManualRestore gives a copy whose host was removed a new home, for MoveCopy.Restore. The volumes are recorded
-// as missing, so the copy waits until a user has put files in place.
-func (ed *transferEditor) rehomeForManualRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
+// reassignForManualRestore reassigns a copy whose host was removed to another host, for MoveCopy.Restore. The volumes are
+// recorded as missing, so the copy waits until a user has put files in place.
+func (ed *transferEditor) reassignForManualRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
 	old, ok := e.Home(key.N)
 	if !ok {
 		return reject(RejectInvalid, "move copy %s: it has no data to restore", key)
@@ -234,7 +237,8 @@ func (ed *transferEditor) rehomeForManualRestore(e *AppEntry, host Host, key Cop
 	return nil
 }
 
-// moveUnplaced gives a copy without a placement a new home, with its data or without.
+// moveUnplaced moves a copy that has no placement to another host, either by transferring its data or by leaving the data
+// behind.
 func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	old, ok := e.Home(c.N)
@@ -243,7 +247,7 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 		return unknownCopy("move", key)
 	case c.Unplaced && !ed.state.Stranded(old) && !old.IsOn(host):
 		ed.end(key)
-		ed.setStayReason(key, "")
+		ed.setMoveFailureReason(key, "")
 		ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: old.Host, To: host.Name, Unplaced: true}})
 		return nil
 	case !c.Empty:
@@ -275,13 +279,13 @@ func (ed *transferEditor) advanceTransfer(c SetTransfer) *Rejected {
 	switch {
 	case c.Ended != "":
 		ed.end(c.Copy)
-		ed.setStayReason(c.Copy, "to "+transfer.To+": "+c.Ended)
+		ed.setMoveFailureReason(c.Copy, "to "+transfer.To+": "+c.Ended)
 		if transfer.Source.Snapshot != "" {
 			ed.recordFailedRestore(c.Copy)
 		}
 		return nil
 	case c.Arrived:
-		return ed.completeWithoutStart(c.Copy, transfer)
+		return ed.finishWithoutStartingCopy(c.Copy, transfer)
 	}
 
 	if p, ok := ed.state.copies.Get(copyKey(c.Copy)); ok && !p.Stopped {
@@ -292,8 +296,8 @@ func (ed *transferEditor) advanceTransfer(c SetTransfer) *Rejected {
 	return nil
 }
 
-// setStayReason records in a copy's home why its last move did not take place.
-func (ed *transferEditor) setStayReason(key CopyKey, why string) {
+// setMoveFailureReason records why a copy's last move did not take place, in Home.Stayed.
+func (ed *transferEditor) setMoveFailureReason(key CopyKey, why string) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	if h, ok := e.Home(key.N); ok && h.Stayed != why {
 		h.Stayed, h.RestoreFailed = why, false
@@ -301,7 +305,7 @@ func (ed *transferEditor) setStayReason(key CopyKey, why string) {
 	}
 }
 
-// recordFailedRestore marks the failed move that setStayReason has recorded as the restore of a backup.
+// recordFailedRestore notes that a copy's last failed move was an attempt to restore a backup. Call it after setMoveFailureReason.
 func (ed *transferEditor) recordFailedRestore(key CopyKey) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	if h, ok := e.Home(key.N); ok && ed.state.level >= RepairLevel {

@@ -2,13 +2,13 @@ package topology
 
 import "time"
 
-// TrialObs is the traffic of a version on trial, as the ingress of one host has counted it.
+// TrialObs is the traffic to a new, still unproved version of an app, as the ingress of one host has counted it.
 type TrialObs struct {
-	Started  uint64 // Rollout.Started of the attempt
+	Started  uint64 // identifies the rollout by its Rollout.Started index
 	Requests uint64
 	Errors   uint64        // answers with status 5xx
 	Counted  time.Duration // the time that the counts cover
-	Age      time.Duration // since the end of that time
+	Age      time.Duration // time since the counted period ended
 }
 
 // CountsErrors reports whether failed requests to the app's new version currently count against update.max_error_rate.

@@ -14,14 +14,14 @@ import (
 type txn struct {
 	state         *State // the draft of the next state
 	index         uint64
-	by            string // Command.By
-	at            int64  // Command.At
+	by            string // who requested the command
+	at            int64  // when the command was proposed, in Unix milliseconds
 	changed       bool
 	changedHosts  map[string]bool  // hosts whose assignments changed
 	changedApps   map[string]bool  // apps that changed, or whose placements changed
 	changedCopies map[CopyKey]bool // copies whose placements changed
-	changedHomes  map[string]bool  // apps whose homes changed
-	facts         []Fact           // for the outbox
+	changedHomes  map[string]bool  // apps whose data locations (App.Homes) changed
+	facts         []Fact           // the command's facts, which go into the outbox to be published as events
 
 	secretsChanged bool // a secret was stored
 }
@@ -47,7 +47,7 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 	pairs := sync.OnceValues(t.state.certificates.servedSecrets)
 	for name := range t.changedHosts {
 		if e, ok := t.state.hosts.Get([]byte(name)); ok {
-			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withAssignedSecretsRecorded(t.state, e.Host, pairs), assignmentsIndex: t.index})
+			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withReceivedSecretsUpdated(t.state, e.Host, pairs), assignmentsIndex: t.index})
 		}
 	}
 
@@ -106,7 +106,7 @@ func (t *txn) putPlacement(p Placement) {
 	}
 	p.Generation, p.Stopped, p.Reload = t.index, app.Stops(p), Reload{}
 	if had {
-		p.Reload = reloadOf(app.App, *old, p)
+		p.Reload = planInPlaceReload(app.App, *old, p)
 	}
 	t.storePlacement(p)
 }
@@ -235,7 +235,7 @@ func (t *txn) dropUnusedVersions(name string) {
 // updatePlacedCount updates App.Placed, the highest number of an app's copies that were placed at once.
 func (t *txn) updatePlacedCount(name string) {
 	e, ok := t.state.apps.Get([]byte(name))
-	if !ok || t.state.level < 1 || e.Spec.PerHost || e.IsJob() { // voters of level 0 do not know the field
+	if !ok || t.state.level < 1 || e.Spec.PerHost || e.IsJob() { // voters at feature level 0 do not know App.Placed
 		return
 	}
 	asked, _ := countCopies(t.state.copies, name)
@@ -252,7 +252,7 @@ func (t *txn) markHostsIfPackagesChanged(before *State, name string) {
 	e, ok := t.state.apps.Get([]byte(name))
 	old, was := before.apps.Get([]byte(name))
 	if !ok || !was || sameVersions(old.App, e.App) || slices.Equal(old.Packages(), e.Packages()) {
-		return // hosts of an app that comes or goes are touched by their copies
+		return // for a new or deleted app, the changed placements mark the hosts
 	}
 	for p := range entriesOfAppOrHost(t.state.copies, name) {
 		t.changedHosts[p.Host] = true

@@ -25,7 +25,7 @@ func checkWorkerEnrolment(s *State, c EnrolHost) *Rejected {
 	former, removed := s.RevokedName(c.Name)
 	const remedy = "set another name, or make a token for this one: ganglion token create --role worker --host"
 	switch {
-	case !ok || t.OfOperator(): // spendUse rejects such a token later
+	case !ok || t.OfOperator(): // consumeTokenUse rejects such a token later
 	case t.ForWorkers() != c.Worker:
 		return reject(RejectInvalid, "enrol host %s: token %s is for %s", c.Name, t.ID, describeHostKind(t.ForWorkers()))
 	case !c.Worker || t.terms().Host != "":
@@ -37,20 +37,20 @@ func checkWorkerEnrolment(s *State, c EnrolHost) *Rejected {
 	return nil
 }
 
-// ConfineWorkers removes from obs the workers' reports about copies, addresses and an ingress that are not assigned to
-// them. It modifies no map or slice of a HostObs, because reports share those.
+// ConfineWorkers removes from obs whatever a worker reports about copies, addresses or an ingress that it was not assigned.
+// It replaces the maps and slices of a HostObs rather than modifying them, because the hosts' reports share those.
 func ConfineWorkers(s *State, obs Observations) {
 	for e := range radix.Values(s.hosts) {
 		if !e.Worker {
 			continue
 		}
 		if o, ok := obs.Hosts[e.Name]; ok {
-			obs.Hosts[e.Name] = assignmentSelector{s, e.Name}.dropUnassignedReports(o)
+			obs.Hosts[e.Name] = hostAssignmentBuilder{s, e.Name}.dropUnassignedReports(o)
 		}
 	}
 }
 
-func (h assignmentSelector) dropUnassignedReports(o HostObs) HostObs {
+func (h hostAssignmentBuilder) dropUnassignedReports(o HostObs) HostObs {
 	labels := make(map[string]string, len(o.Labels)+1)
 	maps.Copy(labels, o.Labels)
 	labels[LabelWorker] = "true"
@@ -59,7 +59,7 @@ func (h assignmentSelector) dropUnassignedReports(o HostObs) HostObs {
 	if !h.runsIngress() {
 		o.Ingress, o.Trials, o.OwnsAddress = false, nil, false
 	}
-	o.Wants = slices.DeleteFunc(slices.Clone(o.Wants), func(addr string) bool { return !h.mayClaim(addr) })
+	o.Wants = slices.DeleteFunc(slices.Clone(o.Wants), func(addr string) bool { return !h.mayClaimFloatingAddress(addr) })
 	return o
 }
 
@@ -72,9 +72,9 @@ func MayRun(s *State, host string, key CopyKey) bool {
 	return orphan
 }
 
-// mayClaim reports whether the host may take a floating address, because it runs the ingress or a reflex that claims
+// mayClaimFloatingAddress reports whether the host may take a floating address, because it runs the ingress or a reflex that claims
 // the address.
-func (h assignmentSelector) mayClaim(addr string) bool {
+func (h hostAssignmentBuilder) mayClaimFloatingAddress(addr string) bool {
 	return addr == IngressAddress(h.state) && h.runsIngress() || slices.ContainsFunc(ClaimsOf(h.state), func(c Claim) bool {
 		return c.Address == addr && (c.App == "" || h.hasApp(c.App))
 	})
