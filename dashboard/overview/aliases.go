@@ -35,7 +35,7 @@ type Alarms = health.Alarms
 // Verdicts hold all troubles of a mesh at one moment.
 type Verdicts = health.Verdict
 
-// The levels, from the most urgent.
+// The severity levels of troubles, the most urgent first.
 const (
 	Critical = health.Critical
 	Warning  = health.Warning
@@ -46,7 +46,7 @@ const (
 // Judge returns the troubles of a mesh, except those that depend on the current time.
 func Judge(in Input) Verdicts { return health.Find(in.healthInput(), time.Time{}) }
 
-// AppLevel returns the level of an app by its own status.
+// AppLevel returns the severity of an app's troubles, judged only by the app's own status.
 func AppLevel(st topology.AppStatus) Level {
 	return Judge(Input{Apps: []topology.AppStatus{st}}).AppLevel(st)
 }

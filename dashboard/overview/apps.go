@@ -23,7 +23,7 @@ type App struct {
 	Project string `json:"project,omitempty"` // the set that the app belongs to
 	Kind    string `json:"kind"`
 	Version string `json:"version"`
-	State   string `json:"state"` // as in status, with the phase of a rollout
+	State   string `json:"state"` // the app's state, followed by the rollout phase if there is one to show
 	Level   Level  `json:"level"`
 	Why     string `json:"why,omitempty"`
 	Ready   int    `json:"ready"`
@@ -31,8 +31,8 @@ type App struct {
 	Usage
 	Address Address `json:"address,omitzero"`  // its first route, or else the address of one ready copy
 	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
-	Traffic string  `json:"traffic,omitempty"` // of an app with routes, in words
-	Roles   string  `json:"roles,omitempty"`   // its selected copies, in words
+	Traffic string  `json:"traffic,omitempty"` // summary of the request rate, errors and latency, if the app has routes
+	Roles   string  `json:"roles,omitempty"`   // text that says which copies are selected for which ports
 	Copies  []Copy  `json:"copies"`
 }
 
@@ -47,8 +47,8 @@ type Copy struct {
 	Since   time.Time `json:"since,omitzero"`
 	Usage
 	Address Address `json:"address,omitzero"`
-	OwnAddr string  `json:"own_addr,omitempty"` // of a copy with a network of its own
-	Mirror  string  `json:"mirror,omitempty"`   // in words; empty: the app declares none
+	OwnAddr string  `json:"own_addr,omitempty"` // the copy's IP address, if it has a network of its own
+	Mirror  string  `json:"mirror,omitempty"`   // the mirror's status as text; empty if the app declares no mirror
 	Backup  string  `json:"backup,omitempty"`
 	// Restarts counts the restarts in each of the last 60 minutes, the oldest first. It is nil if there were none.
 	Restarts []int `json:"restarts,omitempty"`
@@ -68,7 +68,7 @@ const (
 // Address is the address of a copy's main port, as text and as a link.
 type Address struct {
 	Text string `json:"text"`
-	URL  string `json:"url,omitempty"` // only of a port that is named http or https
+	URL  string `json:"url,omitempty"` // set only if the port is named http or https
 }
 
 func buildApps(in Input, v health.Verdict, now time.Time) []App {
@@ -97,10 +97,10 @@ func buildApps(in Input, v health.Verdict, now time.Time) []App {
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
 			if cs.Network == intent.NetworkOwn {
-				c.OwnAddr, c.Address = cs.Addr, ownAddressOf(cs, st.Service)
+				c.OwnAddr, c.Address = cs.Addr, addressForOwnNetwork(cs, st.Service)
 			}
 			c.Restarts = in.History.restartsByMinute(cs.ID, now)
-			c.Mirror, c.Backup = mirrorAndBackup(health.DataOf(st, cs.ID), now)
+			c.Mirror, c.Backup = describeMirrorAndBackup(health.DataOf(st, cs.ID), now)
 			if cs.Pid != 0 && cs.State != topology.CopyLost {
 				c.Usage = in.Usage[Place{cs.Host, cs.ID}]
 			}
@@ -179,9 +179,9 @@ func addressOf(cs topology.CopyStatus) Address {
 	return addressWithLink(port, netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])))
 }
 
-// ownAddressOf returns the address to show for a copy with a network of its own: a published port if there is one. Only a
+// addressForOwnNetwork returns the address to show for a copy with a network of its own: a published port if there is one. Only a
 // port that is reachable from outside the hosts gets a link.
-func ownAddressOf(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
+func addressForOwnNetwork(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
 	if s == nil || len(s.Published) == 0 {
 		return Address{Text: addressOf(cs).Text}
 	}
@@ -196,7 +196,7 @@ func ownAddressOf(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
 	}
 }
 
-// addressWithLink returns an Address for at, with a URL if the port is named http or https.
+// addressWithLink formats an IP address and port as an Address, with a URL if the port is named http or https.
 func addressWithLink(port string, at netip.AddrPort) Address {
 	a := Address{Text: at.String()}
 	if port == "http" || port == "https" {
@@ -215,7 +215,7 @@ func Restart(target string) Action {
 	return a
 }
 
-// Rates returns the CPU and memory usage of each copy, from two readings that were taken apart from each other.
+// Rates returns the CPU and memory usage of each copy, computed from two readings. apart is the time between them.
 func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
 	used := map[Place]float64{}
 	for _, h := range before {
@@ -236,8 +236,8 @@ func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
 	return out
 }
 
-// mirrorAndBackup describes the mirror and the backup of a copy. Each is empty unless it is declared.
-func mirrorAndBackup(d topology.CopyData, now time.Time) (mirror, backup string) {
+// describeMirrorAndBackup describes the mirror and the backup of a copy. Each is empty unless it is declared.
+func describeMirrorAndBackup(d topology.CopyData, now time.Time) (mirror, backup string) {
 	if d.Mirror != nil {
 		mirror = statustext.Mirror(*d.Mirror, now)
 	}

@@ -30,8 +30,8 @@ func countApps(apps []topology.AppStatus, v health.Verdict) (n appCounts) {
 func headline(in Input, v health.Verdict) string {
 	n, all := countApps(in.Apps, v), len(in.Apps)
 	switch {
-	case in.leaderless() != nil:
-		return "The mesh has no leader. " + Printable(in.leaderless().Source())
+	case in.leaderlessDetails() != nil:
+		return "The mesh has no leader. " + Printable(in.leaderlessDetails().Source())
 	case in.Fault != nil:
 		return "The state of the apps is not known."
 	case health.Worst(v.All) == Critical && v.All[0].App == "":

@@ -16,7 +16,7 @@ const Past = time.Hour
 
 const (
 	historyMinutes = int(Past / time.Minute)
-	// MaxStory bounds the lines of a History.
+	// MaxStory is the maximum number of event descriptions that a History shows.
 	MaxStory = 5000
 	// maxRestarts bounds how many restarts are remembered for one copy.
 	maxRestarts = 1000
@@ -27,11 +27,11 @@ const (
 type History struct {
 	lines    []*Line // sorted by time, unless unsorted is set
 	unsorted bool
-	seen     map[string]bool // the event ids in lines, because a new leader may repeat an event
+	seen     map[string]bool // ids of the recorded events, to skip those that a new leader repeats
 	vitals   map[string]*[historyMinutes]vitalsSample
 	restarts map[string][]health.Restart // by copy
 	exits    map[string]string           // the last exit of each copy, until its restart
-	boots    map[string]health.Boot      // the last one of each host
+	boots    map[string]health.Boot      // the last boot of each host
 }
 
 // vitalsSample is the CPU, memory and disk usage of a host in one minute of Unix time.
@@ -125,7 +125,7 @@ func (h *History) Forget(now time.Time) {
 	}
 }
 
-func (h *History) story() Story {
+func (h *History) sortedEventLines() Story {
 	if h.unsorted {
 		h.sortAndTrim()
 	}

@@ -40,7 +40,7 @@ func TestStory(t *testing.T) {
 		{"we", ""}: "",
 	} {
 		var got []string
-		for _, l := range h.story().Last(10, filter[0], filter[1]) {
+		for _, l := range h.sortedEventLines().Last(10, filter[0], filter[1]) {
 			got = append(got, l.Text)
 		}
 		if strings.Join(got, " ") != want {
@@ -81,7 +81,7 @@ func TestAFloodOfEventsIsBounded(t *testing.T) {
 	for i := 10 * MaxStory; i > 0; i-- {
 		h.Add(event(time.Duration(i), "h1", "app.restarted", "app/web/0", `{}`))
 	}
-	if story := h.story(); len(story) != MaxStory || len(h.seen) != MaxStory || len(h.restarts["web/0"]) != maxRestarts || story[MaxStory-1].Time != now.Add(-1) {
+	if story := h.sortedEventLines(); len(story) != MaxStory || len(h.seen) != MaxStory || len(h.restarts["web/0"]) != maxRestarts || story[MaxStory-1].Time != now.Add(-1) {
 		t.Errorf("%d lines, %d ids, %d restarts", len(story), len(h.seen), len(h.restarts["web/0"]))
 	}
 }

@@ -29,7 +29,7 @@ type Host struct {
 
 // Gauge is a usage in percent, now and over the last hour.
 type Gauge struct {
-	Now  int   `json:"now"`            // or Unknown
+	Now  int   `json:"now"`            // current usage in percent, or Unknown
 	Hour []int `json:"hour,omitempty"` // one value a minute, the oldest first, up to now; Unknown where none was recorded
 }
 

@@ -27,7 +27,7 @@ type Input struct {
 	History *History
 }
 
-// healthInput returns the part of in from which package health finds troubles.
+// healthInput returns the part of the input that package health needs to find troubles.
 func (in Input) healthInput() health.Input {
 	out := health.Input{Mesh: in.Mesh, Hosts: in.Hosts, Apps: in.Apps, Fault: in.Fault, Outputs: in.Outputs}
 	if in.History != nil {
@@ -36,8 +36,9 @@ func (in Input) healthInput() health.Input {
 	return out
 }
 
-// leaderless returns the details of the missing leader if in was assembled from the reachable hosts, or else nil.
-func (in Input) leaderless() *api.Leaderless {
+// leaderlessDetails returns details on why there is no leader, if the input was collected from the reachable hosts instead.
+// Otherwise it returns nil.
+func (in Input) leaderlessDetails() *api.Leaderless {
 	if in.Fault == nil {
 		return nil
 	}
@@ -66,14 +67,14 @@ type Summary struct {
 	Mesh     string    `json:"mesh"`
 	Agent    string    `json:"agent"` // the host that was asked
 	Headline string    `json:"headline"`
-	Level    Level     `json:"level"`    // of the worst trouble
-	Stale    bool      `json:"stale"`    // Apps are not current
+	Level    Level     `json:"level"`    // severity of the worst trouble
+	Stale    bool      `json:"stale"`    // whether the apps' status may be out of date
 	Troubles []Trouble `json:"troubles"` // the worst first
 
-	Leaderless bool `json:"leaderless,omitempty"` // with Stale: Apps are what the reachable hosts know now
+	Leaderless bool `json:"leaderless,omitempty"` // there is no leader, so the apps are shown as the reachable hosts know them
 }
 
-// Build returns the overview at now.
+// Build returns the overview of the mesh at the given time.
 func Build(in Input, now time.Time) Overview {
 	if in.History == nil {
 		in.History = NewHistory()
@@ -82,9 +83,9 @@ func Build(in Input, now time.Time) Overview {
 	o := Overview{
 		Summary: Summary{
 			Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Headline: headline(in, v), Level: health.Worst(v.Troubles), Troubles: v.Troubles,
-			Stale: in.Fault != nil, Leaderless: in.leaderless() != nil,
+			Stale: in.Fault != nil, Leaderless: in.leaderlessDetails() != nil,
 		},
-		Apps: buildApps(in, v, now), Hosts: buildHosts(in, v, now), Story: in.History.story(),
+		Apps: buildApps(in, v, now), Hosts: buildHosts(in, v, now), Story: in.History.sortedEventLines(),
 	}
 	if in.isCalm(v) && in.Risks.Cover(in) {
 		o.Headline += " " + in.Risks.sentence()
@@ -100,7 +101,7 @@ func Answer(in Input, target string, now time.Time) []string {
 // Calm reports whether the state is current, and no host or app is unwell or changing. Only then does the headline say which
 // hosts the mesh could afford to lose.
 func (in Input) Calm() bool {
-	in.History, in.Outputs = nil, nil // these only add notices and details, and another goroutine may change them
+	in.History, in.Outputs = nil, nil // ignore both: they only add detail, and another goroutine may change them
 	return in.isCalm(Judge(in))
 }
 

@@ -40,10 +40,10 @@ func (s Story) Last(n int, app, host string) []Line {
 // NewLine puts an event into words.
 func NewLine(e events.Event) Line {
 	t := eventtext.Of(e)
-	return Line{ID: e.ID, Time: e.Time, Kind: e.Kind(), Level: levelOf(e.Kind()), Text: t.Sentence + ".", App: t.App, Hosts: t.Hosts}
+	return Line{ID: e.ID, Time: e.Time, Kind: e.Kind(), Level: severityOfEventKind(e.Kind()), Text: t.Sentence + ".", App: t.App, Hosts: t.Hosts}
 }
 
-func levelOf(kind string) Level {
+func severityOfEventKind(kind string) Level {
 	switch kind {
 	case "host.failed", "host.disk_blocked", "app.needs_human", "rollout.failed", "rollout.held":
 		return Critical

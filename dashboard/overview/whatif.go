@@ -17,7 +17,7 @@ type WhatIf struct {
 	Text  string   `json:"text"`
 	Level Level    `json:"level"`
 	Held  string   `json:"held,omitempty"` // why nothing would move
-	Fates []Fate   `json:"fates"`          // of the copies that would be affected
+	Fates []Fate   `json:"fates"`          // what would happen to each affected copy
 	Down  []string `json:"down"`           // the apps that would have no copy left, or no quorum
 
 	Losses []DataLoss `json:"losses,omitempty"`
@@ -27,13 +27,13 @@ type WhatIf struct {
 type Fate struct {
 	Copy string `json:"copy"`
 	From string `json:"from"`
-	To   string `json:"to,omitempty"` // empty: it would be down
+	To   string `json:"to,omitempty"` // the copy's new host; empty if the copy would be down
 	Why  string `json:"why,omitempty"`
 }
 
-// Lose describes what would happen without the hosts in lost, according to the leader's preview p.
+// Lose describes what would happen if the given hosts were lost, according to the leader's preview p.
 func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
-	planned := plannedFates(p)
+	planned := plannedOutcomesByCopy(p)
 	w := WhatIf{Level: Well, Held: phrase.Sentence(p.Held), Fates: []Fate{}, Down: []string{}}
 	if w.Losses = dataLosses(apps, lost, p, planned, now); len(w.Losses) > 0 {
 		w.Level = Warning
@@ -97,8 +97,8 @@ func minReadyCopies(st topology.AppStatus) int {
 	return 1
 }
 
-// readyWithout counts the ready copies of an app on other hosts.
-func readyWithout(st topology.AppStatus, hosts ...string) int {
+// countReadyOutsideHosts counts the ready copies of an app that are not on the given hosts.
+func countReadyOutsideHosts(st topology.AppStatus, hosts ...string) int {
 	return len(slices.DeleteFunc(readyCopies(st), func(c topology.CopyStatus) bool { return slices.Contains(hosts, c.Host) }))
 }
 
@@ -107,8 +107,8 @@ func readyCopies(st topology.AppStatus) []topology.CopyStatus {
 	return slices.DeleteFunc(slices.Clone(st.Copies), func(c topology.CopyStatus) bool { return !c.Ready || health.IsJob(st) })
 }
 
-// plannedFates returns, for each copy that the preview affects, its new host or the reason why it would be down.
-func plannedFates(p topology.Preview) map[string]Fate {
+// plannedOutcomesByCopy returns, for each copy that the preview affects, its new host or the reason why it would be down.
+func plannedOutcomesByCopy(p topology.Preview) map[string]Fate {
 	gaps := map[string]string{}
 	for _, s := range p.Singletons {
 		if !s.WaitsForData {
@@ -133,16 +133,16 @@ type Risks struct {
 	Stops map[string][]string // the apps that would stop, by host
 	Voter []string            // hosts without which there is no leader
 
-	layout string // layoutKey of the hosts and copies for which the risks were computed
+	layout string // placementFingerprint of the hosts and copies for which the risks were computed
 }
 
 // Cover reports whether the risks were computed for the current hosts and copies, and so are still valid.
-func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == layoutKey(in) }
+func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == placementFingerprint(in) }
 
-// Candidates returns the risks that are known without a plan, and the hosts for which a plan must show whether their loss
-// stops an app. The loss of any other host leaves each app enough copies.
+// Candidates returns the risks that are known without asking the leader, and the hosts whose loss might stop an app. Only a
+// what-if plan can show whether it would. The loss of any other host leaves each app enough copies.
 func Candidates(in Input) (r Risks, hosts []string) {
-	r.Stops, r.layout = map[string][]string{}, layoutKey(in)
+	r.Stops, r.layout = map[string][]string{}, placementFingerprint(in)
 	if len(in.Mesh.Voters) < 3 {
 		r.Voter = in.Mesh.Voters
 	}
@@ -160,7 +160,7 @@ func Candidates(in Input) (r Risks, hosts []string) {
 	return r, slices.Compact(hosts)
 }
 
-func layoutKey(in Input) string {
+func placementFingerprint(in Input) string {
 	var b strings.Builder
 	fmt.Fprintln(&b, slices.Sorted(slices.Values(in.Mesh.Voters)))
 	for _, h := range in.Hosts {

@@ -41,12 +41,12 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 	var homes, mirrors []DataLoss
 	for _, st := range apps {
 		for _, d := range st.Data {
-			left, gone := mirrorsAfter(d, lost, off)
+			left, gone := mirrorsAfterHostLoss(d, lost, off)
 			switch {
-			case slices.Contains(lost, d.Host) && (d.Client || st.Quorum != nil && readyWithout(st, lost...) >= st.Quorum.MinReady):
-				homes = append(homes, harmlessLoss(st, d, p))
+			case slices.Contains(lost, d.Host) && (d.Client || st.Quorum != nil && countReadyOutsideHosts(st, lost...) >= st.Quorum.MinReady):
+				homes = append(homes, describeRedundantCopyLoss(st, d, p))
 			case slices.Contains(lost, d.Host):
-				homes = append(homes, lostHome(d, left, gone, planned[d.Copy].To, p, now))
+				homes = append(homes, describeDataHostLoss(d, left, gone, planned[d.Copy].To, p, now))
 			case len(gone) > 0 && left.Host == "":
 				text := fmt.Sprintf("%s %s of %s.", phrase.Hosts(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
 				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
@@ -56,9 +56,10 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 	return append(homes, mirrors...)
 }
 
-// mirrorsAfter returns the newest complete mirror of a copy on a host that is not in off, and the hosts in lost that hold a
-// mirror. A mirror on the copy's home host does not count.
-func mirrorsAfter(d topology.CopyData, lost, off []string) (newest topology.HolderStatus, gone []string) {
+// mirrorsAfterHostLoss returns the newest complete mirror of a copy that would remain, and the hosts whose mirrors would be lost.
+// lost lists the hosts that are assumed to fail; off also includes those that are down already. A mirror on the copy's own
+// host does not count.
+func mirrorsAfterHostLoss(d topology.CopyData, lost, off []string) (newest topology.HolderStatus, gone []string) {
 	if d.Mirror == nil {
 		return newest, nil
 	}
@@ -74,8 +75,8 @@ func mirrorsAfter(d topology.CopyData, lost, off []string) (newest topology.Hold
 	return newest, gone
 }
 
-// mirrorCommand returns the command that would start a copy from its mirror, in the state that the preview p ends in.
-func mirrorCommand(p topology.Preview, id, holder string) string {
+// startFromMirrorCommand returns the command that would start a copy from its mirror, in the state that the preview p ends in.
+func startFromMirrorCommand(p topology.Preview, id, holder string) string {
 	host := cmp.Or(p.RecoverOn[id], holder)
 	move := phrase.Command("move", id, host, "--from-mirror")
 	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == topology.CapacityDrain }) {
@@ -84,8 +85,8 @@ func mirrorCommand(p topology.Preview, id, holder string) string {
 	return move
 }
 
-// harmlessLoss describes a copy that would lose its home but no data, because its peers or another app have the data too.
-func harmlessLoss(st topology.AppStatus, d topology.CopyData, p topology.Preview) DataLoss {
+// describeRedundantCopyLoss describes a copy that would lose its host but no data, because its peers or another app have the data too.
+func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p topology.Preview) DataLoss {
 	known := health.RemediesOf(st, d)
 	known.Host, known.Rejoins = p.RecoverOn[d.Copy], !d.Client
 	best := known.Ordered()[0]
@@ -95,8 +96,9 @@ func harmlessLoss(st topology.AppStatus, d topology.CopyData, p topology.Preview
 	}
 }
 
-// lostHome describes a copy that would lose its home. to is the host on which the plan starts it, or empty if it does not.
-func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to string, p topology.Preview, now time.Time) DataLoss {
+// describeDataHostLoss describes a copy that would lose the host with its data. The argument "to" is the host on which the plan starts
+// the copy, or empty if it does not.
+func describeDataHostLoss(d topology.CopyData, left topology.HolderStatus, gone []string, to string, p topology.Preview, now time.Time) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: left.Host, Backup: lastBackup(d)}
 	known := topology.Remedies{
 		Mirror: left.Host != "", MirrorTaken: left.Taken,
@@ -111,7 +113,7 @@ func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to
 		if l.StartsOn = to; to != "" {
 			l.Text += "It would start by itself on " + to + ", from its mirror, after lost_after."
 		} else {
-			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", mirrorCommand(p, d.Copy, left.Host)
+			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", startFromMirrorCommand(p, d.Copy, left.Host)
 		}
 		return l
 	}
