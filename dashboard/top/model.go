@@ -115,7 +115,7 @@ func scrollDistance(key string, page int) int {
 func (m *model) handleKeyOnRow(r row, key string) {
 	about := cmp.Or(r.target, r.host)
 	switch {
-	case key == "tab": // the first row of the next section, or of the first
+	case key == "tab": // jump to the next section, wrapping around to the first
 		m.moveTo(slices.IndexFunc(m.rows, func(next row) bool { return next.section > r.section }))
 	case key == "enter" && r.details != nil:
 		m.pager = &pager{title: r.title, lines: r.details}
@@ -135,7 +135,7 @@ func (m *model) handleKeyOnRow(r row, key string) {
 	case key == "e":
 		lines := m.mesh.Story.Last(maxPagerLines, r.app(), r.host)
 		slices.Reverse(lines)
-		m.pager = &pager{title: "Events of " + cmp.Or(r.app(), r.host, "the mesh"), lines: storyTexts(lines), follows: true}
+		m.pager = &pager{title: "Events of " + cmp.Or(r.app(), r.host, "the mesh"), lines: formatEventLines(lines), follows: true}
 	case key == "r" && r.target != "":
 		m.question = new(overview.Restart(r.target))
 	case key == "a" && r.action != nil:

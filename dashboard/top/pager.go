@@ -30,8 +30,8 @@ func (p *pager) add(lines []string) {
 	p.lines, p.first = p.lines[extra:], max(0, p.first-extra)
 }
 
-// lastPage returns the first line of the dashboard that shows the end.
-func (p *pager) lastPage(width, height int) int {
+// firstLineOfLastPage returns the index of the top line when the pager is scrolled to the end.
+func (p *pager) firstLineOfLastPage(width, height int) int {
 	for i := len(p.lines) - 1; i >= 0; i-- {
 		if height -= len(wrap(p.lines[i], width)); height < 0 {
 			return min(i+1, len(p.lines)-1)
@@ -41,7 +41,7 @@ func (p *pager) lastPage(width, height int) int {
 }
 
 func (p *pager) scroll(by, width, height int) {
-	last := p.lastPage(width, height)
+	last := p.firstLineOfLastPage(width, height)
 	if p.follows {
 		p.first = last
 	}
@@ -52,7 +52,7 @@ func (p *pager) scroll(by, width, height int) {
 func (p *pager) view(width, height int) (rows []string) {
 	first := p.first
 	if p.follows {
-		first = p.lastPage(width, height)
+		first = p.firstLineOfLastPage(width, height)
 	}
 	for _, line := range p.lines[first:] {
 		if rows = append(rows, wrap(line, width)...); len(rows) >= height {

@@ -60,7 +60,7 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 		}
 		rows = append(rows, row{
 			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name, heading: heading,
-			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(marksOf(a.Copies) + " " + a.Roles), a.State, a.Version, formatCPU(a.CPU), formatBytes(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
+			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(copyStatusSymbols(a.Copies) + " " + a.Roles), a.State, a.Version, formatCPU(a.CPU), formatBytes(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
 		})
 		if a.Name == openApp {
 			for _, c := range a.Copies {
@@ -136,8 +136,8 @@ var marks = map[overview.Mark]string{overview.MarkReady: "#", overview.MarkWaiti
 
 const maxMarks = 12
 
-// marksOf draws one character for each copy. For more than maxMarks copies it counts each mark instead: "97# 3x".
-func marksOf(copies []overview.Copy) string {
+// copyStatusSymbols draws one character for each copy. For more than maxMarks copies it counts each mark instead: "97# 3x".
+func copyStatusSymbols(copies []overview.Copy) string {
 	var all strings.Builder
 	for _, c := range copies {
 		all.WriteString(marks[c.Mark])
@@ -191,7 +191,7 @@ func sparkline(values []int) string {
 	return string(out)
 }
 
-func storyTexts(lines []overview.Line) []string {
+func formatEventLines(lines []overview.Line) []string {
 	texts := make([]string, len(lines))
 	for i, l := range lines {
 		layout := time.TimeOnly

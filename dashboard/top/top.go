@@ -75,7 +75,7 @@ func (a *agent) why(p *pager, target string) {
 		if err == nil && len(lines) == 0 {
 			send("No event of " + target + " is on record.")
 		}
-		send(storyTexts(lines)...)
+		send(formatEventLines(lines)...)
 		return err
 	})
 }

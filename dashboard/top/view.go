@@ -15,7 +15,8 @@ import (
 // The smallest screen that fits a line of each section.
 const minWidth, minHeight = 40, 12
 
-// ANSI style codes. Styles only repeat what the words say, because bubbletea drops them for NO_COLOR and plain terminals.
+// ANSI style codes. A style must never carry information that the text lacks, because bubbletea drops styles for NO_COLOR
+// and plain terminals.
 const (
 	bold    = "1"
 	reverse = "7"
@@ -87,7 +88,7 @@ func (m *model) overviewLines() []line {
 	}
 
 	blocks := [sectionCount]block{m.troublesBlock(), m.tableBlock(sectionApps, appColumns), m.tableBlock(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
-	for _, text := range storyTexts(o.Story.Last(m.height, "", "")) {
+	for _, text := range formatEventLines(o.Story.Last(m.height, "", "")) {
 		blocks[sectionStory].lines = append(blocks[sectionStory].lines, line{text: "  " + text})
 	}
 
@@ -117,7 +118,8 @@ func distributeHeight(freeLines int, blocks [sectionCount]block) (heights [secti
 	return heights
 }
 
-// visibleLines returns height lines that include the selected ones. With counted, the last line says how many are left out.
+// visibleLines returns at most height lines, scrolled so that the selected ones show. If counted is true, the last line says
+// how many are left out.
 func visibleLines(lines []line, height int, counted bool) []line {
 	if len(lines) <= height {
 		return lines
@@ -188,7 +190,7 @@ func columnWidths(columns []string, rows []row, screen int) []int {
 		}
 	}
 	last := len(columns) - 1
-	widths[0], widths[last] = min(widths[0], maxName), len(columns[last]) // the screen cuts the last column
+	widths[0], widths[last] = min(widths[0], maxName), len(columns[last]) // only the last column's heading must fit; its cells are cut at the screen's edge
 	used := 0
 	for i, width := range widths {
 		if used += 2 + width; used > screen {
