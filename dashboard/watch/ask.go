@@ -21,10 +21,10 @@ func WhatIf(ctx context.Context, mesh *client.Client, hosts []string) (overview.
 	if err != nil {
 		return overview.WhatIf{}, err
 	}
-	return planLoss(ctx, mesh, apps, hosts)
+	return simulateHostLoss(ctx, mesh, apps, hosts)
 }
 
-func planLoss(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
+func simulateHostLoss(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	p, err := mesh.Plan(ctx, client.Declaration{}, client.WhatIf{Lose: hosts})
@@ -34,8 +34,8 @@ func planLoss(ctx context.Context, mesh *client.Client, apps []topology.AppStatu
 	return overview.Lose(apps, hosts, p, time.Now()), nil
 }
 
-// Answer returns overview.Answer for the current state and the given events that led to it. It returns nil if the state
-// cannot be read.
+// Answer reads the current state and describes an app, a copy or a host in sentences. causes are the events that led to that
+// state. It returns nil if the state cannot be read.
 func Answer(ctx context.Context, mesh *client.Client, target string, causes []events.Event) []string {
 	in := overview.Input{History: overview.NewHistory()}
 	leaderCtx, cancel := context.WithTimeout(ctx, slowReadAfter)
@@ -47,7 +47,7 @@ func Answer(ctx context.Context, mesh *client.Client, target string, causes []ev
 		in.Fault = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}
 		in.Hosts, err = reads.Hosts(ctx)
 	} else if err == nil {
-		in.Mesh, _ = mesh.Mesh(ctx) // only for the remedy
+		in.Mesh, _ = mesh.Mesh(ctx) // ignore an error: the result is needed only to suggest a remedy
 		in.Hosts, err = mesh.Hosts(ctx)
 	} else if leaderCtx.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
 		in.Fault = &overview.Fault{NoLeader: true}
@@ -57,7 +57,7 @@ func Answer(ctx context.Context, mesh *client.Client, target string, causes []ev
 		return nil
 	}
 
-	if id := lastInterrupted(in.Apps, target); id != "" { // the causes of an app leave out its healthy copies, so ask for this one
+	if id := lastRestartedCopy(in.Apps, target); id != "" { // an app's causal events omit its healthy copies, so fetch this copy's separately
 		more, _ := mesh.Why(ctx, id)
 		causes = slices.Concat(causes, more.Events)
 	}
@@ -67,8 +67,9 @@ func Answer(ctx context.Context, mesh *client.Client, target string, causes []ev
 	return overview.Answer(in, target, time.Now())
 }
 
-// lastInterrupted returns the id of the copy of a steady app that was restarted last, or else started last.
-func lastInterrupted(apps []topology.AppStatus, app string) string {
+// lastRestartedCopy returns the id of an app's most recently restarted copy or, if none has restarted, of the most recently
+// started one. It returns "" unless the app is steady.
+func lastRestartedCopy(apps []topology.AppStatus, app string) string {
 	for _, st := range apps {
 		if st.App == app && st.State == topology.AppSteady && len(st.Copies) > 0 {
 			return slices.MaxFunc(st.Copies, func(a, b topology.CopyStatus) int {
@@ -114,7 +115,7 @@ type OutputLine struct {
 	start int // which start of the copy wrote the line
 }
 
-// Output calls yield with the output of an app or a copy, until that returns false.
+// Output passes the output of an app or a copy to yield, until yield returns false.
 func Output(ctx context.Context, mesh *client.Client, target string, query client.LogOptions, yield func([]OutputLine) bool) error {
 	for chunk, err := range mesh.Logs(ctx, target, query) {
 		if err != nil {

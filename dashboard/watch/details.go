@@ -25,13 +25,13 @@ func (w *watcher) followEvents(ctx context.Context) {
 				continue
 			}
 			retry.Reset()
-			if had := last[e.Source]; e.Seq <= had.Seq && !e.Time.After(had.Time) { // a host that joins again counts from 1
+			if had := last[e.Source]; e.Seq <= had.Seq && !e.Time.After(had.Time) { // compare times too, because a host that rejoins restarts its seq at 1
 				continue
 			}
 			last[e.Source] = e.Event
 			w.update(func(in *overview.Input) { in.History.Add(e.Event) })
 			if area, _, _ := strings.Cut(e.Kind(), "."); e.Kind() != "host.vitals" && (area == "host" || area == "leader" || area == "freeze") {
-				wakeup.Send(w.stale) // the status long poll does not wake for these
+				wakeup.Send(w.stale) // force a re-read, because these events do not end the long poll for status
 			}
 		}
 		if !retry.Wait(ctx) {
@@ -61,8 +61,8 @@ func (w *watcher) followUsage(ctx context.Context) {
 // outputLines is how many lines of a failed version's output are shown.
 const outputLines = 6
 
-// followOutputs reads the last output of each failed version, once.
-func (w *watcher) followOutputs(ctx context.Context) {
+// followFailedVersionLogs reads the last output of each failed version, once.
+func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 	for awaitSignal(ctx, w.readOutputs) {
 		in, outputs := w.input(), map[overview.Failure][]string{}
 		for _, st := range in.Apps {

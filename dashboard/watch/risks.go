@@ -30,10 +30,10 @@ func (w *watcher) followRisks(ctx context.Context) {
 func (w *watcher) findRisks(ctx context.Context, in overview.Input) (overview.Risks, bool) {
 	risks, hosts := overview.Candidates(in)
 	for i, host := range hosts {
-		if i >= quickPlans && (!sleep.For(ctx, 4*requestGap(in)) || !risks.Cover(w.input())) {
+		if i >= quickPlans && (!sleep.For(ctx, 4*minRequestInterval(in)) || !risks.Cover(w.input())) {
 			return risks, false
 		}
-		lost, err := planLoss(ctx, w.client, in.Apps, []string{host})
+		lost, err := simulateHostLoss(ctx, w.client, in.Apps, []string{host})
 		if err != nil {
 			return risks, false
 		}

@@ -28,8 +28,8 @@ func (w *watcher) followState(ctx context.Context) {
 		cursor = w.readState(ctx, w.awaitStatus(ctx, cursor))
 		wakeup.Send(w.readRisks)
 		wakeup.Send(w.readOutputs)
-		wait := requestGap(w.input())
-		if isLeaderless(w.input()) { // each read asks all hosts
+		wait := minRequestInterval(w.input())
+		if isLeaderless(w.input()) { // poll less often, because without a leader each read queries all hosts
 			wait = pollInterval(w.input()) / 2
 		}
 		if !sleep.For(ctx, wait) {
@@ -62,7 +62,7 @@ func (w *watcher) awaitStatus(ctx context.Context, cursor string) (next *appsSta
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		defer cancel()
-		next, _ = w.getStatus(ctx, cursor) // readState asks again
+		next, _ = w.getStatus(ctx, cursor) // after an error, readState requests the status again
 	})
 	select {
 	case <-ctx.Done():
@@ -113,7 +113,7 @@ func (w *watcher) readState(ctx context.Context, s *appsStatus) (cursor string) 
 	w.update(func(in *overview.Input) {
 		var fault *overview.Fault
 		if reads.Leaderless != nil {
-			fault, hosts = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}, withKnown(hosts, in.Hosts)
+			fault, hosts = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}, withLastKnownHostDetails(hosts, in.Hosts)
 			s.cursor = ""
 		}
 		in.Agent, in.Mesh, in.Hosts, in.Apps, in.Fault = agent, mesh, hosts, s.apps, fault
@@ -142,19 +142,19 @@ func (w *watcher) readLocal(ctx context.Context) {
 		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: err.Error()} })
 	default:
 		w.update(func(in *overview.Input) {
-			if !isLeaderless(*in) { // an answer from the reachable hosts has more information
-				in.Agent, in.Hosts, in.Fault = agent, withKnown(hosts, in.Hosts), &overview.Fault{NoLeader: true}
+			if !isLeaderless(*in) { // do not replace an answer from the reachable hosts, which has more information
+				in.Agent, in.Hosts, in.Fault = agent, withLastKnownHostDetails(hosts, in.Hosts), &overview.Fault{NoLeader: true}
 			}
 		})
 	}
 }
 
-// withKnown completes the hosts that gossip lists with the facts that only a leader knows, taken from its last answer in
-// known.
-func withKnown(hosts, known []api.Host) []api.Host {
+// withLastKnownHostDetails fills in the labels, drain state and role of the hosts that gossip lists. Only a leader knows those, so they are
+// copied from its last answer, the second argument.
+func withLastKnownHostDetails(hosts, known []api.Host) []api.Host {
 	for i, h := range hosts {
 		if k := slices.IndexFunc(known, func(k api.Host) bool { return k.Name == h.Name }); k >= 0 {
-			if hosts[i].Labels = known[k].Labels; !h.Stale { // a stale entry already has Drain and Role
+			if hosts[i].Labels = known[k].Labels; !h.Stale { // an entry marked Stale comes with its own Drain and Role
 				hosts[i].Drain, hosts[i].Role = known[k].Drain, known[k].Role
 			}
 		}

@@ -30,7 +30,7 @@ func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview))
 	for first := true; awaitSignal(ctx, w.changed); first = false {
 		show(w.build())
 		if first { // the replay of events must not delay the first overview
-			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followOutputs, w.followRisks} {
+			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followFailedVersionLogs, w.followRisks} {
 				parts.Go(func() { part(ctx) })
 			}
 		}
@@ -38,17 +38,18 @@ func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview))
 	}
 }
 
-// watcher is the state of one Run. Each follow… method runs as a goroutine that owns some fields of in.
+// watcher is the state of one call of Run. Each follow… method runs as a goroutine that owns some fields of the shared
+// overview.Input.
 type watcher struct {
 	client *client.Client
 
 	mu sync.Mutex
 	in overview.Input // its slices and maps are replaced, never changed
 
-	changed     chan struct{} // in has changed
-	stale       chan struct{} // an event has changed the hosts or the mesh
-	readRisks   chan struct{} // signalled after each read of the state
-	readOutputs chan struct{} // signalled after each read of the state
+	changed     chan struct{} // signalled when the input has changed
+	stale       chan struct{} // signalled when an event shows that the hosts or the mesh must be read again
+	readRisks   chan struct{} // wakes followRisks after each read of the state
+	readOutputs chan struct{} // wakes followFailedVersionLogs after each read of the state
 }
 
 func (w *watcher) update(change func(in *overview.Input)) {
@@ -73,8 +74,8 @@ func (w *watcher) build() overview.Overview {
 	return overview.Build(w.in, now)
 }
 
-// requestGap returns the minimum time between two requests whose cost grows with the mesh.
-func requestGap(in overview.Input) time.Duration {
+// minRequestInterval returns the minimum time between two requests whose cost grows with the mesh.
+func minRequestInterval(in overview.Input) time.Duration {
 	n := len(in.Hosts)
 	for _, st := range in.Apps {
 		n += len(st.Copies)
@@ -83,4 +84,6 @@ func requestGap(in overview.Input) time.Duration {
 }
 
 // pollInterval returns how often vitals and usage are read.
-func pollInterval(in overview.Input) time.Duration { return max(5*time.Second, 12*requestGap(in)) }
+func pollInterval(in overview.Input) time.Duration {
+	return max(5*time.Second, 12*minRequestInterval(in))
+}
