@@ -13,24 +13,24 @@ import (
 // maxBody bounds the body of a request from the browser.
 const maxBody = 4 << 10
 
-// agentCalls forwards the dashboard's queries and actions to the agent.
-type agentCalls struct {
+// agentProxyHandlers forwards the dashboard's queries and actions to the agent.
+type agentProxyHandlers struct {
 	client *client.Client
 	write  bool
 }
 
-func (a *agentCalls) why(w http.ResponseWriter, r *http.Request) {
+func (a *agentProxyHandlers) why(w http.ResponseWriter, r *http.Request) {
 	lines, err := watch.Why(r.Context(), a.client, r.FormValue("target"))
 	writeResult(w, lines, err)
 }
 
-func (a *agentCalls) whatIf(w http.ResponseWriter, r *http.Request) {
+func (a *agentProxyHandlers) whatIf(w http.ResponseWriter, r *http.Request) {
 	result, err := watch.WhatIf(r.Context(), a.client, r.URL.Query()["lose"])
 	writeResult(w, result, err)
 }
 
 // output streams the last lines of a copy, and then each new one.
-func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
+func (a *agentProxyHandlers) output(w http.ResponseWriter, r *http.Request) {
 	out := newJSONStream(w)
 	defer out.Close()
 	err := watch.Output(r.Context(), a.client, r.FormValue("target"), client.LogOptions{Follow: true, Tail: 200},
@@ -41,7 +41,7 @@ func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
 }
 
 // forwardAction forwards a POST to the same path of the agent's API, unless the dashboard is read-only.
-func (a *agentCalls) forwardAction(w http.ResponseWriter, r *http.Request) {
+func (a *agentProxyHandlers) forwardAction(w http.ResponseWriter, r *http.Request) {
 	if !a.write {
 		deny(w, "the dashboard is read-only; start it with ganglion ui --write")
 		return
@@ -74,7 +74,7 @@ func newJSONStream(w http.ResponseWriter) jsonStream {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	w.Header().Set("Content-Encoding", "gzip")
 	s := jsonStream{gzip.NewWriter(w), http.NewResponseController(w)}
-	_ = s.control.Flush() // a failure shows in send
+	_ = s.control.Flush() // if this fails, the next send fails too
 	return s
 }
 

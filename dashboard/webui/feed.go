@@ -12,15 +12,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// linger is how long the mesh is still watched after the last browser tab has closed. A reload, or another filter of the
-// events, then needs no replay of the events.
+// linger is how long the mesh is still watched after the last browser tab has closed. Reloading the page or changing the
+// event filter then needs no replay of the events.
 const linger = 2 * time.Second
 
 // feed watches the mesh while the dashboard is open in a browser. All tabs share one watch.
 type feed struct {
 	client         *client.Client
 	write          bool
-	viewersChanged chan struct{} // viewers has changed
+	viewersChanged chan struct{} // signalled when the number of viewers changes
 
 	mu      sync.Mutex
 	viewers int
@@ -50,7 +50,7 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
-// awaitViewer reports whether a browser tab is open, or opens before limit fires and ctx ends.
+// awaitViewer waits until a browser tab is open, and returns true. It returns false if limit fires or ctx ends first.
 func (f *feed) awaitViewer(ctx context.Context, limit <-chan time.Time) bool {
 	for ctx.Err() == nil {
 		f.mu.Lock()

@@ -21,7 +21,7 @@ type update struct {
 
 // listDelta is the change of a list. The dashboard redraws only the changed items.
 type listDelta[T any] struct {
-	Order   []string     `json:"order"` // the keys of all items; null: as before
+	Order   []string     `json:"order"` // the keys of all items in display order; null if unchanged
 	Changed map[string]T `json:"changed"`
 }
 
@@ -31,9 +31,9 @@ type pageState struct {
 	app, host string // filter of the events
 
 	summary overview.Summary
-	apps    sentList[overview.App]
-	hosts   sentList[overview.Host]
-	story   sentList[overview.Line]
+	apps    listChangeTracker[overview.App]
+	hosts   listChangeTracker[overview.Host]
+	story   listChangeTracker[overview.Line]
 }
 
 // diff returns how o differs from what was last sent, and whether it differs at all. It records o as sent.
@@ -50,12 +50,12 @@ func (p *pageState) diff(o *overview.Overview) (u update, changed bool) {
 	return u, u != update{Write: p.write}
 }
 
-type sentList[T any] struct {
+type listChangeTracker[T any] struct {
 	order []string
 	items map[string]T // nil: nothing was sent yet
 }
 
-func (s *sentList[T]) diff(list []T, keyOf func(T) string) *listDelta[T] {
+func (s *listChangeTracker[T]) diff(list []T, keyOf func(T) string) *listDelta[T] {
 	d := &listDelta[T]{Changed: map[string]T{}}
 	order, items := make([]string, len(list)), make(map[string]T, len(list))
 	for i, item := range list {

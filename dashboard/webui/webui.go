@@ -46,11 +46,11 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	s := &Server{listener: l, guard: newGuard(l.Addr().(*net.TCPAddr), cfg.Used), feed: newFeed(cfg.Client, cfg.Write), routes: http.NewServeMux()}
-	files, _ := fs.Sub(assets, "assets") // the name is valid
+	files, _ := fs.Sub(assets, "assets") // cannot fail, because "assets" is a valid path
 	s.routes.Handle("GET /", http.FileServerFS(files))
 	s.routes.HandleFunc("POST /session", s.guard.openSession)
 
-	to := &agentCalls{client: cfg.Client, write: cfg.Write}
+	to := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}
 	for pattern, handler := range map[string]http.HandlerFunc{
 		"GET /live":                    s.feed.serve,
 		"GET /why":                     to.why,
@@ -75,7 +75,7 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	srv := &http.Server{
 		Handler: s.guard.requireOwnOrigin(s.routes), ReadHeaderTimeout: 10 * time.Second,
-		BaseContext: func(net.Listener) context.Context { return ctx }, // ends the streams
+		BaseContext: func(net.Listener) context.Context { return ctx }, // so that streaming responses end when ctx does
 	}
 
 	var parts sync.WaitGroup

@@ -171,7 +171,7 @@ func TestDeltasRebuildTheList(t *testing.T) {
 	keyOf := func(item string) string { return item[:1] }
 	lists := rapid.SliceOfDistinct(rapid.StringMatching("[a-e][0-1]"), keyOf)
 	rapid.Check(t, func(t *rapid.T) {
-		var sent sentList[string]
+		var sent listChangeTracker[string]
 		var order, before []string
 		items := map[string]string{}
 		for i, list := range rapid.SliceOf(lists).Draw(t, "lists") {
