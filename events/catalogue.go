@@ -4,9 +4,9 @@ import "strings"
 
 // Kind describes one event of the catalogue.
 type Kind struct {
-	Type    string         // "app.started"
+	Type    string         // the event type without prefix, such as "app.started"
 	Subject string         // form of its CloudEvents subject, "app/*/*"
-	New     func() Payload // pointer to a fresh struct of its data
+	New     func() Payload // returns a pointer to a new, empty payload struct of this type
 }
 
 // Area is the first part of the type: host, app, rollout, ….
@@ -45,8 +45,8 @@ func isValidSubjectName(s string) bool {
 	return true
 }
 
-// kindOf builds the catalogue entry for the payload struct T.
-func kindOf[T any, P interface {
+// newCatalogueEntry builds the catalogue entry for the payload struct T.
+func newCatalogueEntry[T any, P interface {
 	*T
 	Payload
 }](subject string) Kind {
@@ -63,31 +63,31 @@ func Catalogue() []Kind {
 		mesh               = "mesh/*"
 	)
 	return []Kind{
-		kindOf[HostJoined](host), kindOf[HostSuspect](host), kindOf[HostFailed](host),
-		kindOf[HostRecovered](host), kindOf[HostLeft](host), kindOf[HostDraining](host),
-		kindOf[HostDrained](host), kindOf[HostUndrained](host), kindOf[HostRemoved](host), kindOf[HostVitals](host),
-		kindOf[HostBooted](host), kindOf[HostPaused](host), kindOf[HostDiskBlocked](host), kindOf[HostDiskRecovered](host),
-		kindOf[HostCordoned](host), kindOf[HostUncordoned](host),
-		kindOf[HostCertificateRenewed](host), kindOf[HostMaintenance](host), kindOf[HostMaintenanceFailed](host), kindOf[HostConfigured](host),
+		newCatalogueEntry[HostJoined](host), newCatalogueEntry[HostSuspect](host), newCatalogueEntry[HostFailed](host),
+		newCatalogueEntry[HostRecovered](host), newCatalogueEntry[HostLeft](host), newCatalogueEntry[HostDraining](host),
+		newCatalogueEntry[HostDrained](host), newCatalogueEntry[HostUndrained](host), newCatalogueEntry[HostRemoved](host), newCatalogueEntry[HostVitals](host),
+		newCatalogueEntry[HostBooted](host), newCatalogueEntry[HostPaused](host), newCatalogueEntry[HostDiskBlocked](host), newCatalogueEntry[HostDiskRecovered](host),
+		newCatalogueEntry[HostCordoned](host), newCatalogueEntry[HostUncordoned](host),
+		newCatalogueEntry[HostCertificateRenewed](host), newCatalogueEntry[HostMaintenance](host), newCatalogueEntry[HostMaintenanceFailed](host), newCatalogueEntry[HostConfigured](host),
 
-		kindOf[AppPlaced](app), kindOf[AppUnplaced](app), kindOf[AppStarted](app),
-		kindOf[AppReady](app), kindOf[AppUnhealthy](app), kindOf[AppExited](app),
-		kindOf[AppRestarted](app), kindOf[AppStopped](app), kindOf[AppMoved](app),
-		kindOf[AppFenced](app), kindOf[AppNeedsHuman](app), kindOf[AppAfterTimeout](app), kindOf[AppFilesKept](app), kindOf[AppReloaded](app), kindOf[AppDataRemoved](app),
-		kindOf[AppSelected](app), kindOf[AppDeselected](app),
-		kindOf[AppExec](app),
-		kindOf[AppFilesCopied](app),
+		newCatalogueEntry[AppPlaced](app), newCatalogueEntry[AppUnplaced](app), newCatalogueEntry[AppStarted](app),
+		newCatalogueEntry[AppReady](app), newCatalogueEntry[AppUnhealthy](app), newCatalogueEntry[AppExited](app),
+		newCatalogueEntry[AppRestarted](app), newCatalogueEntry[AppStopped](app), newCatalogueEntry[AppMoved](app),
+		newCatalogueEntry[AppFenced](app), newCatalogueEntry[AppNeedsHuman](app), newCatalogueEntry[AppAfterTimeout](app), newCatalogueEntry[AppFilesKept](app), newCatalogueEntry[AppReloaded](app), newCatalogueEntry[AppDataRemoved](app),
+		newCatalogueEntry[AppSelected](app), newCatalogueEntry[AppDeselected](app),
+		newCatalogueEntry[AppExec](app),
+		newCatalogueEntry[AppFilesCopied](app),
 
-		kindOf[RolloutStarted](rollout), kindOf[RolloutProgressed](rollout), kindOf[RolloutDone](rollout),
-		kindOf[RolloutFailed](rollout), kindOf[RolloutRolledback](rollout), kindOf[RolloutHeld](rollout),
+		newCatalogueEntry[RolloutStarted](rollout), newCatalogueEntry[RolloutProgressed](rollout), newCatalogueEntry[RolloutDone](rollout),
+		newCatalogueEntry[RolloutFailed](rollout), newCatalogueEntry[RolloutRolledback](rollout), newCatalogueEntry[RolloutHeld](rollout),
 
-		kindOf[ReflexFired](reflex), kindOf[ReflexObserved](reflex), kindOf[ReflexSuppressed](reflex),
-		kindOf[ReflexCleared](reflex), kindOf[ReflexStaged](reflex), kindOf[ReflexReverted](reflex),
+		newCatalogueEntry[ReflexFired](reflex), newCatalogueEntry[ReflexObserved](reflex), newCatalogueEntry[ReflexSuppressed](reflex),
+		newCatalogueEntry[ReflexCleared](reflex), newCatalogueEntry[ReflexStaged](reflex), newCatalogueEntry[ReflexReverted](reflex),
 
-		kindOf[LeaderElected](leader), kindOf[LeaderLost](leader),
-		kindOf[IntentApplied](intent), kindOf[IntentRemoved](intent),
-		kindOf[FreezeFrozen](freeze), kindOf[FreezeThawed](freeze),
-		kindOf[MeshChanged](mesh), kindOf[MeshMissed](mesh), kindOf[MeshCertificateIssued](mesh), kindOf[MeshCertificateFailed](mesh),
+		newCatalogueEntry[LeaderElected](leader), newCatalogueEntry[LeaderLost](leader),
+		newCatalogueEntry[IntentApplied](intent), newCatalogueEntry[IntentRemoved](intent),
+		newCatalogueEntry[FreezeFrozen](freeze), newCatalogueEntry[FreezeThawed](freeze),
+		newCatalogueEntry[MeshChanged](mesh), newCatalogueEntry[MeshMissed](mesh), newCatalogueEntry[MeshCertificateIssued](mesh), newCatalogueEntry[MeshCertificateFailed](mesh),
 	}
 }
 

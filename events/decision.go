@@ -8,10 +8,9 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// DecisionID returns the ID of the event for the nth decision of a command in the mesh's
-// log. It depends only on its arguments, so every leader that emits the event gives it the
-// same ID. atMS is when the command was proposed, in Unix milliseconds. index is the
-// command's position in the log of that mesh and era.
+// DecisionID returns the ID of the event for the nth decision of a command in the Raft log. It depends only on its
+// arguments, so every leader that emits the event gives it the same ID. atMS is when the command was proposed, in Unix
+// milliseconds, and index is the command's log index.
 func DecisionID(atMS int64, mesh string, era, index uint64, nth int) string {
 	sum := fnv.New32a()
 	sum.Write([]byte(mesh)) // never fails

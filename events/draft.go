@@ -21,7 +21,7 @@ type Draft struct {
 	CauseID  string // ID of the event that led to this one; empty for a root
 	Revision uint64 // revision of the topology the caller acted on
 	Chain    string // see Event.Chain
-	Data     any    // the Payload of Type, by value or pointer
+	Data     any    // the event's Payload struct, by value or pointer
 	ID       string // an ID from DecisionID or ActID; if empty, the recorder generates one
 }
 
@@ -37,7 +37,7 @@ func (d Draft) With(causeID string, revision uint64) Draft {
 	return d
 }
 
-// Along returns the draft with the rules whose actions led to the event; see Event.Chain.
+// Along returns the draft with Chain set: the list of rules whose actions led to the event.
 func (d Draft) Along(chain string) Draft {
 	d.Chain = chain
 	return d

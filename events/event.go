@@ -100,8 +100,8 @@ func (e *Event) appendJSON(b []byte) []byte {
 	b = append(b, e.CauseID...)
 	b = append(b, '"')
 
-	b = appendInteger(b, "revision", e.Revision)
-	b = appendInteger(b, "seq", e.Seq)
+	b = appendCounterAttribute(b, "revision", e.Revision)
+	b = appendCounterAttribute(b, "seq", e.Seq)
 	if e.Dropped > 0 {
 		b = append(b, `,"dropped":`...)
 		b = strconv.AppendUint(b, min(e.Dropped, math.MaxInt32), 10)

@@ -18,7 +18,7 @@ type AppUnplaced struct {
 type AppStarted struct {
 	Pid     int            `json:"pid"`             // process id
 	Version string         `json:"version"`         // version that runs
-	Start   int            `json:"start"`           // 1, 2, … within a placement
+	Start   int            `json:"start"`           // number of this start within the placement, from 1
 	Ports   map[string]int `json:"ports,omitempty"` // ports by name
 }
 
@@ -50,16 +50,16 @@ type AppExited struct {
 // AppRestarted: the copy runs again after an exit.
 type AppRestarted struct {
 	Pid     int    `json:"pid"`      // new process id
-	AfterUS int64  `json:"after_us"` // from the exit being sensed to the new process executing
+	AfterUS int64  `json:"after_us"` // time from detecting the exit until the new process executes
 	By      string `json:"by"`       // what restarted it: agent, pid1 or keeper
-	Start   int    `json:"start"`    // 1, 2, … within a placement
+	Start   int    `json:"start"`    // number of this start within the placement, from 1
 }
 
 // AppStopped: the copy was stopped on purpose.
 type AppStopped struct {
 	Reason string `json:"reason"`            // why it was stopped
 	Killed bool   `json:"killed"`            // true if the grace period ran out and the process group was killed
-	TookMS int64  `json:"took_ms,omitempty"` // from the signal to the end
+	TookMS int64  `json:"took_ms,omitempty"` // time from the stop signal until the copy ended
 }
 
 // AppMoved: the copy was moved from one host to another.
@@ -103,8 +103,8 @@ type AppDeselected struct {
 // dropped them and they may be data.
 type AppFilesKept struct {
 	Volume string   `json:"volume"`         // name of the volume
-	Files  []string `json:"files"`          // the first of the kept files, as paths in the volume
-	More   int      `json:"more,omitempty"` // how many others there are
+	Files  []string `json:"files"`          // paths in the volume of the first few kept files
+	More   int      `json:"more,omitempty"` // number of kept files that are not listed
 }
 
 // AppReloaded: the running copy has got new values of its secrets, or new files, without a restart.
@@ -117,7 +117,7 @@ type AppReloaded struct {
 // AppDataRemoved: the copy was removed permanently, and its host has set its data aside.
 type AppDataRemoved struct {
 	Path  string `json:"path"`  // where the data is now on the host
-	Until string `json:"until"` // when it is deleted, or earlier if the disk is full
+	Until string `json:"until"` // when the data will be deleted; a full disk causes earlier deletion
 }
 
 // AppFilesCopied: a user copies files into or out of a volume of the copy.

@@ -24,7 +24,7 @@ type HostRecovered struct {
 
 // HostLeft: the host left voluntarily.
 type HostLeft struct {
-	Reason string `json:"reason,omitempty"` // why, if it said so
+	Reason string `json:"reason,omitempty"` // the reason that the host gave, if any
 }
 
 // HostDraining: the host's copies are being moved to other hosts.
@@ -56,7 +56,7 @@ type HostVitals struct {
 	CPU      float64 `json:"cpu"`      // share of all cores in use
 	Memory   float64 `json:"memory"`   // share of memory in use
 	Disk     float64 `json:"disk"`     // share of the data disk in use
-	Pressure float64 `json:"pressure"` // highest of /proc/pressure
+	Pressure float64 `json:"pressure"` // highest of the pressure values in /proc/pressure
 	Copies   int     `json:"copies"`   // copies on the host
 }
 

@@ -13,8 +13,8 @@ type RolloutStarted struct {
 type RolloutProgressed struct {
 	Version string `json:"version"`         // new version
 	Phase   string `json:"phase,omitempty"` // canary, rolling, beside, smoke, serving or removing
-	Updated int    `json:"updated"`         // copies that run it
-	Ready   int    `json:"ready"`           // of these, how many pass their checks
+	Updated int    `json:"updated"`         // copies that run the new version
+	Ready   int    `json:"ready"`           // updated copies that pass their checks
 	Want    int    `json:"want"`            // copies wanted in all
 }
 
@@ -54,13 +54,13 @@ type ReflexFired struct {
 	Emits           []ReflexEmit               `json:"emits,omitempty"`    // the rule's emit actions
 	Result          string                     `json:"result"`             // ok, or the error
 	Output          string                     `json:"output,omitempty"`   // end of a hook's output, at most 2 KiB
-	SensedToActedUS int64                      `json:"sensed_to_acted_us"` // time from the fact to the action
+	SensedToActedUS int64                      `json:"sensed_to_acted_us"` // time from sensing the condition to taking the action
 }
 
 // ReflexEmit describes one emit action.
 type ReflexEmit struct {
-	Name     string `json:"name"`               // as declared
-	Severity string `json:"severity,omitempty"` // as declared
+	Name     string `json:"name"`               // name given in the emit action
+	Severity string `json:"severity,omitempty"` // severity given in the emit action
 }
 
 // ReflexObserved: a rule that only observes, or is not in force on this host yet, would
@@ -100,7 +100,7 @@ type ReflexStaged struct {
 	App   string   `json:"app,omitempty"`   // app that the rule is in
 	Stage string   `json:"stage"`           // none (choosing another first host), host, part, all (final observation) or done
 	Hosts []string `json:"hosts,omitempty"` // hosts on which the rule is in force, in stages host and part
-	Zone  string   `json:"zone,omitempty"`  // zone of these hosts
+	Zone  string   `json:"zone,omitempty"`  // zone of the hosts on which the rule is in force
 }
 
 // ReflexReverted: the gradual rollout of a reflex was reverted; the new version is in force nowhere until it is declared
@@ -121,22 +121,22 @@ type LeaderElected struct {
 // LeaderLost: the host is no longer the leader.
 type LeaderLost struct {
 	Term   uint64 `json:"term"`             // Raft term that ended
-	Reason string `json:"reason,omitempty"` // why, if known
+	Reason string `json:"reason,omitempty"` // why the host lost the leadership, if known
 }
 
 // IntentApplied: a declaration was added or changed, or an operation such as a restart was requested for an app.
 type IntentApplied struct {
-	Kind   string   `json:"kind"`             // app, reflex, sense or backup_target
+	Kind   string   `json:"kind"`             // kind of declaration, such as app, reflex, sense or backup_target
 	Op     string   `json:"op"`               // add or change; for an app also stop, start, restart, rollback or move
 	Fields []string `json:"fields,omitempty"` // paths that changed
-	Copy   *int     `json:"copy,omitempty"`   // number of the one copy that it is about
+	Copy   *int     `json:"copy,omitempty"`   // number of the copy, if the operation is for a single copy
 	By     string   `json:"by,omitempty"`     // who asked for it
 	Reason string   `json:"reason,omitempty"` // what a live program did, and why
 }
 
 // IntentRemoved: a declaration was removed.
 type IntentRemoved struct {
-	Kind   string `json:"kind"`             // app or reflex
+	Kind   string `json:"kind"`             // kind of declaration, such as app or reflex
 	By     string `json:"by,omitempty"`     // who removed it
 	Reason string `json:"reason,omitempty"` // what a live program did, and why
 }
@@ -154,15 +154,15 @@ type MeshMissed struct {
 	Decisions uint64 `json:"decisions"` // number of lost events
 }
 
-// MeshCertificateIssued: a name of a route has a new certificate.
+// MeshCertificateIssued: a route's DNS name has a new certificate.
 type MeshCertificateIssued struct {
 	Name   string `json:"name"`   // DNS name
 	Issuer string `json:"issuer"` // URL of the ACME CA, "mesh" and a digest, or "secret" with its name and version
 	Until  string `json:"until"`  // when the certificate expires, in RFC 3339
 }
 
-// MeshCertificateFailed: a name of a route got no certificate, or no new one. Further attempts
-// that fail for the same reason have no event.
+// MeshCertificateFailed: the certificate for a route's DNS name could not be obtained or renewed. Further attempts that fail
+// for the same reason have no event.
 type MeshCertificateFailed struct {
 	Name   string `json:"name"`   // DNS name
 	Reason string `json:"reason"` // cause and remedy

@@ -13,8 +13,8 @@ type Inquiry struct {
 	subjects     []string            // the subjects to explain; one that ends in "/" is a prefix
 	latest       map[[2]string]Event // the latest event by subject and aspect (see eventAspect)
 	foundByID    map[string]Event    // events that were requested by id and have been found
-	requestedIDs map[string]bool     // ids of requested events, from Ask or Lacks
-	hostSubjects map[string]bool     // subjects of the hosts that the copies run on; Why shows only the loss of such a host
+	requestedIDs map[string]bool     // ids of the events to look for, added by the Ask and Lacks methods
+	hostSubjects map[string]bool     // subjects of the copies' hosts, of whose events only failures are shown
 }
 
 // NewInquiry returns an inquiry about subjects such as app/web/2. A subject that ends in a slash matches as a prefix.
@@ -22,7 +22,7 @@ func NewInquiry(about ...string) *Inquiry {
 	return &Inquiry{subjects: about, latest: map[[2]string]Event{}, foundByID: map[string]Event{}, requestedIDs: map[string]bool{}, hostSubjects: map[string]bool{}}
 }
 
-// Ask adds the ids of events to look for, as Lacks returns them.
+// Ask adds the ids of events to look for, such as the missing causes that the Lacks method returns.
 func (q *Inquiry) Ask(ids ...string) {
 	for _, id := range ids {
 		q.requestedIDs[id] = true
@@ -45,7 +45,8 @@ func (q *Inquiry) Of(r *Recorder) error {
 	return r.Find(texts, q.Hear)
 }
 
-// Hear adds an event to the inquiry if it was requested by id, or is the latest of its aspect for an inquired subject.
+// Hear offers an event to the inquiry. The inquiry keeps it if it was requested by id, or if it is the latest event of its
+// category (see eventAspect) about one of the inquiry's subjects.
 func (q *Inquiry) Hear(e Event) {
 	if q.requestedIDs[e.ID] {
 		q.foundByID[e.ID] = e
@@ -98,7 +99,7 @@ func isAppOperationEvent(e Event) bool {
 	return ok && (slices.Contains([]string{"stop", "start", "restart", "move"}, d.Op) || d.Op == "change" && slices.Equal(d.Fields, []string{"count"}))
 }
 
-// Heard returns all events that the inquiry has kept, so that they can be passed to another inquiry's Hear.
+// Heard returns all events that the inquiry has kept, so that they can be passed to the Hear method of another inquiry.
 func (q *Inquiry) Heard() []Event {
 	all := map[string]Event{}
 	for _, e := range q.foundByID {
@@ -160,9 +161,8 @@ func (q *Inquiry) hostOfPlacement(place Event) string {
 	return ""
 }
 
-// Why returns the events that led to the current state, each cause before its effect. For
-// a whole app they are grouped by copy: unhealthy copies first, and the latest of them
-// first.
+// Why returns the events that led to the current state, each cause before its effect. For a whole app they are grouped by
+// copy: unhealthy copies come first, starting with the one whose last event is the newest.
 func (q *Inquiry) Why() []Event {
 	present := map[string]Event{}
 	for key, e := range q.latest {
@@ -172,7 +172,7 @@ func (q *Inquiry) Why() []Event {
 	}
 	if len(present) == 0 { // nothing is wrong, and the causes are no longer recorded
 		for key, e := range q.latest {
-			if !q.hostSubjects[key[0]] && !isCopyGone(e) && !q.isWaitForReturnedHost(e) {
+			if !q.hostSubjects[key[0]] && !isCopyGone(e) && !q.hasAwaitedHostReturned(e) {
 				present[e.ID] = e
 			}
 		}
@@ -255,7 +255,7 @@ func (q *Inquiry) explainsCurrentState(key [2]string, e Event) bool {
 	}
 
 	place, placed := q.latest[[2]string{subject, "place"}]
-	if aspect == "state" && placed && q.isStateOutdated(e, place) || q.isWaitForReturnedHost(e) {
+	if aspect == "state" && placed && q.isStateOutdated(e, place) || q.hasAwaitedHostReturned(e) {
 		return false
 	}
 	if aspect == "operation" {
@@ -274,21 +274,22 @@ func (q *Inquiry) explainsCurrentState(key [2]string, e Event) bool {
 	return !isCopyGone(place) && (!healthy || place.Kind() == "app.moved" && !q.isSuperseded(place))
 }
 
-// isStateOutdated reports whether a copy's state event predates its latest placement event. When a copy starts to wait for a
-// host, no assignment changes, so its host may never reach the revision of that event. In that case the wall clocks decide.
+// isStateOutdated reports whether a copy's state event predates its latest placement event. Events of different hosts are
+// normally compared by revision. But if the placement event only says that the copy waits for a host, no assignment changes,
+// so the copy's host may never learn of that revision. A state event with a later wall-clock time then counts as current.
 func (q *Inquiry) isStateOutdated(state, place Event) bool {
-	if isWaitForHost(place) && (q.isWaitForReturnedHost(place) || state.Time.After(place.Time)) {
+	if isCopyAwaitingHostEvent(place) && (q.hasAwaitedHostReturned(place) || state.Time.After(place.Time)) {
 		return false
 	}
 	return state.happenedBefore(place)
 }
 
-// isWaitForHost reports whether an event says that a copy waits for a host.
-func isWaitForHost(e Event) bool { return e.Kind() == "app.unplaced" && !isCopyGone(e) }
+// isCopyAwaitingHostEvent reports whether an event says that a copy waits for a host.
+func isCopyAwaitingHostEvent(e Event) bool { return e.Kind() == "app.unplaced" && !isCopyGone(e) }
 
-// isWaitForReturnedHost reports whether an event is a copy's wait for a lost host that has returned.
-func (q *Inquiry) isWaitForReturnedHost(e Event) bool {
-	if !isWaitForHost(e) {
+// hasAwaitedHostReturned reports whether an event says that a copy waits for a lost host, and that host has since returned.
+func (q *Inquiry) hasAwaitedHostReturned(e Event) bool {
+	if !isCopyAwaitingHostEvent(e) {
 		return false
 	}
 	host, ok := q.latest[[2]string{q.hostOfPlacement(e), "state"}]
@@ -316,7 +317,8 @@ func (q *Inquiry) isSuperseded(e Event) bool {
 	return q.hasLaterIntentEvent(e, "state") || e.Kind() != "rollout.rolledback" && q.hasLaterIntentEvent(e, "operation")
 }
 
-// hasLaterIntentEvent reports whether e's app has an intent.* event of the given aspect that is later than e.
+// hasLaterIntentEvent reports whether the app that e is about has a later intent.* event in the given category; see
+// eventAspect.
 func (q *Inquiry) hasLaterIntentEvent(e Event, aspect string) bool {
 	_, name, _ := strings.Cut(e.Subject, "/")
 	app, _, _ := strings.Cut(name, "/")

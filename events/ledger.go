@@ -13,11 +13,11 @@ const (
 	ledgerFormat   = 1
 )
 
-// deliveryLedger records which events before the publisher's cursor a NATS server has not received yet.
+// deliveryLedger records which events the publisher has already moved past, although some NATS server has not received them.
 type deliveryLedger struct {
 	// Taken is the seq up to which each embedded NATS server has received all events, by server name.
 	Taken map[string]uint64 `json:"taken"`
-	// Floor is the seq that is assumed for servers without an entry in Taken.
+	// Floor is the seq up to which a server without an entry in Taken is assumed to have received all events.
 	Floor uint64 `json:"floor"`
 	// Held is the seq of the first unsent event for each subject that an external NATS server has refused.
 	Held map[string]uint64 `json:"held"`

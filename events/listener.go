@@ -30,7 +30,7 @@ type ListenerConfig struct {
 type Heard struct {
 	Event   Event
 	Subject string        // the NATS subject, without ganglion.<mesh>.
-	Age     time.Duration // from recording to publishing, by the clock of its host; 0: unknown
+	Age     time.Duration // time from recording to publishing, by the source host's clock; 0 if unknown
 }
 
 // Listener receives events from NATS. All Listen calls share one connection, which is
@@ -44,7 +44,7 @@ type Listener struct {
 	users    int           // number of Listen calls that use conn
 }
 
-// sharedConn is the NATS connection that all Listen calls share. Its context broken is cancelled when it fails.
+// sharedConn is the NATS connection that all Listen calls share, with a context that is cancelled when the connection fails.
 type sharedConn struct {
 	*nats.Conn
 	broken context.Context
@@ -65,10 +65,11 @@ func NewListener(cfg ListenerConfig) (*Listener, error) {
 	return &Listener{cfg: cfg, kinds: kindsByType(), connLock: make(chan struct{}, 1)}, nil
 }
 
-// Listen subscribes, calls ready, and then calls heard for each event that a filter selects, one at a time. It returns nil
-// when ctx ends. Events may repeat, with the same id, for example if two filters select them. If the connection fails,
-// Listen returns the error, and events are missed until the next call. Listen skips re-sent events that were recorded before
-// the call, because an earlier process may have acted on them.
+// Listen subscribes to the events that the filters select. It calls the ready callback once it is subscribed, and then
+// passes the events to the heard callback, one at a time. It returns nil when ctx ends. Events may repeat, with the same id,
+// for example if two filters select them. If the connection fails, Listen returns the error, and events are missed until the
+// next call. Listen skips re-sent events that were recorded before the call, because an earlier process may have acted on
+// them.
 func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), heard func(Heard)) error {
 	conn, err := l.acquireConn(ctx)
 	if err != nil {
@@ -95,7 +96,8 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 	if err := flushAndWait(ctx, conn.Conn); err != nil {
 		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}
-	// A worker may learn of a sense before its NATS server does. The server then refuses the subscription.
+	// A worker may subscribe only to the events that declared senses need. If it learns of a new sense before its NATS
+	// server does, the server refuses the subscription.
 	if err := conn.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, earlierErr) {
 		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}

@@ -8,12 +8,12 @@ import (
 
 // Scope is the part of the events that an operator may read. The zero value covers nothing.
 type Scope struct {
-	Whole bool     // the whole mesh
-	Apps  []string // or these apps
+	Whole bool     // whether the operator may read the events of the whole mesh
+	Apps  []string // the apps whose events the operator may read, unless Whole is set
 }
 
-// Patterns returns the NATS subjects of the scope. The subjects of reflexes name no app, so they
-// belong to the whole mesh.
+// Patterns returns the NATS subject patterns that the scope covers. Only a whole-mesh scope includes reflex events, because
+// their subjects name no app.
 func (s Scope) Patterns(mesh string) []string {
 	root := subjectRoot + "." + mesh + "."
 	if s.Whole {

@@ -23,7 +23,7 @@ type batchPacer struct {
 // newBatchPacer returns a pacer that starts with the smallest batch size. rtt is the round-trip time without data.
 func newBatchPacer(rtt time.Duration) batchPacer { return batchPacer{size: minBatch, rtt: rtt} }
 
-// recordBatch adapts the batch size to a batch of the given bytes whose confirmation took the given time. It returns how
+// recordBatch adapts the batch size, given the size of the last batch and how long its confirmation took. It returns how
 // long to pause before the next batch.
 func (p *batchPacer) recordBatch(bytes int, took time.Duration) (rest time.Duration) {
 	p.rtt = min(p.rtt, took)

@@ -41,9 +41,9 @@ type PublisherConfig struct {
 	// Settle is how long a new connection waits before it publishes, so that routes and
 	// subscribers can recover from the same outage first. 0 means 5 s, negative none.
 	Settle time.Duration
-	// Overlap is how much is sent again after a reconnection: the events confirmed within
-	// this time before the last confirmation. A dying server may confirm events without
-	// forwarding them. 0 means 2 s, negative none.
+	// Overlap is the time span of already confirmed events that are resent after a reconnection, counted back from the last
+	// confirmation. A dying server may confirm events without forwarding them. 0 means 2 s, and a negative value turns this
+	// off.
 	Overlap time.Duration
 	// RetryMax bounds the jittered, doubling wait between attempts to connect. Refused events
 	// are tried again at this interval. 0 means 30 s.
@@ -70,7 +70,7 @@ func (c *PublisherConfig) validate() error {
 	return nil
 }
 
-// orDefault replaces 0 by a default, and a negative duration by none.
+// orDefault sets *d to def if it is 0, and to 0 if it is negative.
 func orDefault(d *time.Duration, def time.Duration) {
 	if *d == 0 {
 		*d = def
@@ -116,8 +116,9 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 // Confirmed is the seq up to which a server has confirmed every event.
 func (p *Publisher) Confirmed() uint64 { return p.confirmed.Load() }
 
-// Delivered normally equals Confirmed. While the connected server cannot reach a majority of the embedded servers, it is the
-// seq up to which all servers have received every event.
+// Delivered returns the seq up to which events count as delivered, which is normally the same as Confirmed. While the
+// connected server cannot reach a majority of the embedded servers, it is the seq up to which all servers have received
+// every event.
 func (p *Publisher) Delivered() uint64 { return p.delivered.Load() }
 
 // Connected reports whether there is a connection to a server.
@@ -174,7 +175,7 @@ func (p *Publisher) backoff(attempt int) time.Duration {
 func (p *Publisher) runSession(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	refused := &refusalCollector{}
+	refused := &permissionErrorCollector{}
 	nc, err := p.cfg.connect(ctx, cancel, p.cfg.Recorder.host, refused.add)
 	if err != nil {
 		return err
@@ -184,7 +185,7 @@ func (p *Publisher) runSession(ctx context.Context) error {
 	defer p.connected.Store(false)
 
 	server := nc.ConnectedUrlRedacted()
-	if nc.Opts.InProcessServer != nil { // the URL is the client's default, and is not used
+	if nc.Opts.InProcessServer != nil { // an in-process connection reports only the client's unused default URL
 		server = "this agent"
 	}
 	p.cfg.Logger.Info("events: publishing to NATS", "server", server, "from", p.cursor.seq+1)
@@ -215,22 +216,23 @@ func (p *Publisher) runSession(ctx context.Context) error {
 	return errors.Join(err, context.Cause(ctx))
 }
 
-// advanceCursor advances the cursor past the events from first to seq, which a server has accepted or which are held for a retry.
-// idle says that they are all host.vitals events, for which the cursor is saved less often.
+// advanceCursor moves the publish cursor past the batch with sequence numbers [first, seq], whose events a server has
+// accepted or which are held for a retry. idle is true if they are all host.vitals events, for which the cursor is saved
+// less often.
 func (p *Publisher) advanceCursor(first, seq uint64, idle bool) {
 	p.overlap.addBatch(first, time.Now())
 	defer p.updateProgress()
 	if p.ledgerUnsaved {
 		p.saveLedger()
 	}
-	p.cursor.seq = max(p.cursor.seq, seq) // events are sent again after a reconnection
+	p.cursor.seq = max(p.cursor.seq, seq) // never move back, although a reconnection resends older events
 	if !idle || p.cursor.seq >= p.cursor.savedSeq+maxUnsavedVitals {
 		p.saveCursor()
 	}
 }
 
-// canDeferLedgerSave reports whether saving the ledger can wait: the saved ledger is behind only by host.vitals events that
-// the saved cursor does not cover either.
+// canDeferLedgerSave reports whether writing the delivery ledger to disk can wait. It can if the cursor file lags behind, as
+// it does after host.vitals events, and the saved ledger covers every event up to the saved cursor.
 func (p *Publisher) canDeferLedgerSave() bool {
 	return p.cursor.savedSeq < p.cursor.seq && p.cursor.savedSeq <= p.savedFloor
 }
@@ -256,7 +258,7 @@ func (p *Publisher) updateProgress() {
 }
 
 func (p *Publisher) saveLedger() {
-	if !p.cfg.Embedded { // embedded servers that start later need not get these events
+	if !p.cfg.Embedded { // external servers got these events, so embedded ones that start later need not
 		p.ledger.Floor = p.cursor.seq
 	}
 	err := p.ledger.save()

@@ -32,7 +32,7 @@ const (
 // receiptRequest is a publisher's request for a receipt from every server. It is sent after the events that it covers.
 type receiptRequest struct {
 	Number uint64 `json:"number"` // increases within one connection; 0 in an unsolicited receipt
-	Seq    uint64 `json:"seq"`    // the last event before the request
+	Seq    uint64 `json:"seq"`    // seq of the last event sent before the request
 }
 
 // deliveryReceipt is one NATS server's answer to a receiptRequest.
@@ -40,7 +40,7 @@ type deliveryReceipt struct {
 	Ask      receiptRequest    `json:"ask"`
 	Server   string            `json:"server"`
 	UptimeMS int64             `json:"uptime_ms"`
-	Servers  int               `json:"servers"` // how many the cluster should have
+	Servers  int               `json:"servers"` // number of servers that the NATS cluster should have
 	Routes   map[string]uint64 `json:"routes"`  // the id of the connection to each other server
 }
 
@@ -62,7 +62,7 @@ func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliver
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	own := Upstream{Local: func() InProcess { return s }}
-	nc, err := own.connect(ctx, cancel, s.cfg.Name+" receipts", func(error) {}) // a dropped request is sent again
+	nc, err := own.connect(ctx, cancel, s.cfg.Name+" receipts", func(error) {}) // ignore errors: a dropped receipt request is sent again
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliver
 	send := func(subject string, r deliveryReceipt) {
 		r.Server = nc.ConnectedServerName()
 		b, _ := json.Marshal(r)    // numbers and names always encode
-		_ = nc.Publish(subject, b) // fails only with the connection, which ends ctx
+		_ = nc.Publish(subject, b) // fails only if the connection has broken, which also ends ctx
 	}
 
 	// After a handshake with another server, poll for a while and announce each change of the routes.
@@ -97,7 +97,7 @@ func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliver
 			if r := state(); json.Unmarshal(m.Data, &r.Ask) == nil {
 				send(subjectReceipt+strings.TrimPrefix(m.Subject, subjectReceiptRequest), r)
 			}
-		case <-s.peers.handshakes.above(handshakes):
+		case <-s.peers.handshakes.notifyWhenAbove(handshakes):
 			handshakes, checksLeft = s.peers.handshakes.level(), routeCheckCount
 		case <-nextCheck:
 			nextCheck, checksLeft = nil, checksLeft-1

@@ -34,8 +34,8 @@ func (s *Server) Recheck() error {
 
 // reload changes the options of the running server. The caller holds s.mu.
 func (s *Server) reload(change func(*server.Options)) error {
-	// Clone the options as the server completed them. It treats every difference as a
-	// change, and refuses some.
+	// Start from the running server's options, including the defaults that it has filled in. A reload treats every
+	// difference as a change, and refuses some changes.
 	opts := s.opts.Clone()
 	change(opts)
 	var err error
@@ -54,7 +54,7 @@ type routePeers struct {
 	mu   sync.Mutex
 	seen map[string]tls.ConnectionState // by the hash of the certificate's public key, as nats-server pins it
 
-	handshakes watermark // counts the calls of add
+	handshakes watermark // number of verified handshakes with other servers
 }
 
 // add notes a verified connection with another server.
@@ -87,7 +87,7 @@ func (p *routePeers) authorizedKeys(c *ServerConfig) (keys server.PinnedCertSet,
 
 // dialTLS returns the TLS configuration for outgoing routes: cfg.RouteTLS, extended to refuse servers of removed hosts.
 func (s *Server) dialTLS() *tls.Config {
-	return alsoVerify(s.cfg.RouteTLS, func(cs tls.ConnectionState) error {
+	return withExtraTLSVerification(s.cfg.RouteTLS, func(cs tls.ConnectionState) error {
 		if _, ok := s.cfg.hostOf(&cs); !ok {
 			return errors.New("the NATS server there belongs to no host of the mesh")
 		}

@@ -29,8 +29,8 @@ type ringRecord struct {
 	seq     uint64
 	unixNS  int64
 	payload []byte
-	offset  int64 // of the header, from where the scanner started
-	size    int   // header and payload
+	offset  int64 // offset of the record's header, relative to where the scanner started
+	size    int   // size of header plus payload, in bytes
 }
 
 func crcTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) } // built once by the library

@@ -70,7 +70,7 @@ type Recorder struct {
 	ring  *segmentRing
 	lock  *os.File
 
-	mu      sync.Mutex // serializes Append; held during one write
+	mu      sync.Mutex // serializes Append; held for the duration of one write
 	last    uint64     // seq of the last event
 	dropped uint64     // events that could not be recorded since the last recorded one
 	ids     eventIDSource
@@ -79,12 +79,12 @@ type Recorder struct {
 
 	syncMu   sync.Mutex // one fsync at a time
 	dirty    chan struct{}
-	appended watermark // an event was appended
-	synced   watermark // its level is the seq up to which all events are fsynced
+	appended watermark // seq of the last appended event; readers wait for it to rise
+	synced   watermark // seq up to which all events are fsynced
 }
 
-// OpenRecorder opens or creates the ring in cfg.Dir and continues its seq. It skips
-// damaged bytes. It fails if another process has the ring open.
+// OpenRecorder opens or creates the on-disk ring buffer in cfg.Dir, and continues its sequence numbers. It skips damaged
+// bytes. It fails if another process has the ring open.
 func OpenRecorder(cfg RecorderConfig) (*Recorder, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (r *Recorder) AppendQuietly(d Draft) (Event, error) {
 	return e, nil
 }
 
-// Announce wakes the readers and the fsync for all appended events.
+// Announce wakes the readers and schedules an fsync for all events appended so far.
 func (r *Recorder) Announce() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -194,12 +194,11 @@ func (r *Recorder) Last() uint64 { return r.appended.level() }
 
 // Changed returns a channel that is closed once another event has been appended. Call it before reading, so that no event is
 // missed.
-func (r *Recorder) Changed() <-chan struct{} { return r.appended.above(r.Last()) }
+func (r *Recorder) Changed() <-chan struct{} { return r.appended.notifyWhenAbove(r.Last()) }
 
-// Read calls fn for each event with a seq of from or more, in order, until fn
-// returns false or the newest event as of the call was given. Events that were
-// evicted or damaged are passed over: Seq shows the gap. fn may be slow, and
-// may call the recorder.
+// Read calls fn for each event with seq >= from, in order. It stops when fn returns false, or after the event that was
+// newest when Read was called. Evicted or damaged events are skipped, which shows as a gap in Seq. fn may be slow, and may
+// call the recorder.
 func (r *Recorder) Read(from uint64, fn func(Event) bool) error {
 	return r.read(from, func([]byte) bool { return true }, fn)
 }
@@ -235,7 +234,7 @@ func (r *Recorder) read(from uint64, wanted func(json []byte) bool, fn func(Even
 func (r *Recorder) Follow(ctx context.Context, from uint64, fn func(Event) bool) error {
 	more := true
 	for more {
-		seen := r.Last() // events up to this seq that Read skips will never become readable
+		seen := r.Last() // wait beyond this seq later: events up to it that Read skips are lost for good
 		err := r.Read(from, func(e Event) bool {
 			from, more = e.Seq+1, fn(e)
 			return more && ctx.Err() == nil
@@ -246,7 +245,7 @@ func (r *Recorder) Follow(ctx context.Context, from uint64, fn func(Event) bool)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-r.appended.above(max(seen, from-1)):
+		case <-r.appended.notifyWhenAbove(max(seen, from-1)):
 		}
 	}
 	return nil

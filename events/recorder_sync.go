@@ -86,8 +86,9 @@ func (s *watermark) level() uint64 {
 	return s.current
 }
 
-// above returns a channel that is closed once the level exceeds n. The channel may also be closed by a smaller rise.
-func (s *watermark) above(n uint64) <-chan struct{} {
+// notifyWhenAbove returns a channel that is closed once the counter exceeds n. The channel may also be closed early, by a rise that
+// does not exceed n.
+func (s *watermark) notifyWhenAbove(n uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current > n {

@@ -12,17 +12,17 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// refusalCollector collects the permission violations of a connection. A server reports a violation before it answers the
+// permissionErrorCollector collects the permission violations of a connection. A server reports a violation before it answers the
 // next flush, but nats.go delivers it later, on another goroutine.
-type refusalCollector struct {
+type permissionErrorCollector struct {
 	mu    sync.Mutex
 	list  []error
 	added watermark
-	last  error // the last violation that take has returned
+	last  error // the last permission violation that takeViolations has returned
 }
 
 // add is the connection's error handler. It keeps permission violations and ignores other errors.
-func (r *refusalCollector) add(err error) {
+func (r *permissionErrorCollector) add(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
 	}
@@ -32,8 +32,8 @@ func (r *refusalCollector) add(err error) {
 	r.added.raise(r.added.level() + 1)
 }
 
-// take returns the violations since its last call. Call it after a flush.
-func (r *refusalCollector) take(ctx context.Context, nc *nats.Conn) ([]error, error) {
+// takeViolations returns the violations since its last call. Call it after a flush.
+func (r *permissionErrorCollector) takeViolations(ctx context.Context, nc *nats.Conn) ([]error, error) {
 	last := nc.LastError()
 	if !errors.Is(last, nats.ErrPermissionViolation) || errors.Is(last, r.last) {
 		return nil, nil
@@ -42,7 +42,7 @@ func (r *refusalCollector) take(ctx context.Context, nc *nats.Conn) ([]error, er
 	// Wait until the error handler has caught up with the connection's last error.
 	for {
 		r.mu.Lock()
-		list, more := r.list, r.added.above(r.added.level())
+		list, more := r.list, r.added.notifyWhenAbove(r.added.level())
 		complete := slices.Contains(list, last)
 		if complete {
 			r.list, r.last = nil, last
@@ -59,10 +59,10 @@ func (r *refusalCollector) take(ctx context.Context, nc *nats.Conn) ([]error, er
 	}
 }
 
-// markRefused sets the refusal of each event in a flushed batch whose subject the server has refused. A violation that names
-// no subject of the batch applies to all its events.
-func (r *refusalCollector) markRefused(ctx context.Context, nc *nats.Conn, batch []outgoingEvent) error {
-	list, err := r.take(ctx, nc)
+// markRefused records the error on each event of a flushed batch whose subject the server has refused. A permission
+// violation that names no subject of the batch applies to all its events.
+func (r *permissionErrorCollector) markRefused(ctx context.Context, nc *nats.Conn, batch []outgoingEvent) error {
+	list, err := r.takeViolations(ctx, nc)
 	for _, refusal := range list {
 		named := func(o outgoingEvent) bool { return strings.Contains(refusal.Error(), strconv.Quote(o.subject)) }
 		some := slices.ContainsFunc(batch, named)
@@ -119,7 +119,7 @@ func (s *eventSender) retryHeldEvents(ctx context.Context) error {
 	// Find the oldest held event that this pass still has to try.
 	first := s.cursor.seq + 1
 	for subject, seq := range held {
-		if isPending(subject) && seq < r.next { // first held during this pass, so it waits for the next one
+		if isPending(subject) && seq < r.next { // the subject was first refused during this pass, so retry it in the next pass
 			r.refused[subject] = struct{}{}
 		} else if isPending(subject) {
 			first = min(first, seq)

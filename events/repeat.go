@@ -18,8 +18,8 @@ const (
 	receiptDelay, receiptDelayIdle = time.Second, 10 * time.Minute
 	// repeatMax is the largest number of events that are sent again after a network partition.
 	repeatMax = 10_000
-	// repeatBeforeStart limits how far before a server's start events are resent to it. It covers the reboot of a voter; if
-	// a server was down for longer, its subscribers were away as well.
+	// repeatBeforeStart limits what is resent to a restarted server: only events recorded at most this long before its
+	// start. That covers the reboot of a voter; if a server was down for longer, its subscribers were away as well.
 	repeatBeforeStart = 10 * time.Minute
 )
 
@@ -31,8 +31,8 @@ type missedEventResender struct {
 	requestDue alarm
 	due        alarm // when to resend the next batch
 
-	gaps       map[string]*serverDeliveryState // the paths whose gaps the current resend run fills; nil between runs
-	next, last uint64                          // seq range that the current run still has to send
+	gaps       map[string]*serverDeliveryState // the servers whose missed events are being resent, by name; nil between resends
+	next, last uint64                          // range of seqs that remain to be resent
 }
 
 // followReceipts subscribes to receipts, and learns which servers this connection reaches. A server of an earlier release
@@ -46,7 +46,7 @@ func (s *eventSender) followReceipts(ctx context.Context) error {
 		if err := flushAndWait(ctx, s.nc); err != nil {
 			return err
 		}
-		if refused, err := s.refused.take(ctx, s.nc); err != nil || len(refused) > 0 {
+		if refused, err := s.refused.takeViolations(ctx, s.nc); err != nil || len(refused) > 0 {
 			return err
 		}
 	}
@@ -63,7 +63,7 @@ func (s *eventSender) followReceipts(ctx context.Context) error {
 		select {
 		case m := <-receipts:
 			s.handleReceipt(m)
-		case <-silent: // a later receipt will show a gap, which only causes duplicates
+		case <-silent: // go on without it; at worst, a later receipt causes events to be sent twice
 			return nil
 		case <-ctx.Done():
 			return nil
@@ -98,8 +98,8 @@ func (s *eventSender) requestReceipts() error {
 	return nil
 }
 
-// handleReceipt processes a server's receipt. It schedules a resend if the paths have changed, and otherwise saves the
-// ledger once all servers have answered.
+// handleReceipt processes a server's receipt. It schedules a resend if the routes between servers have changed, and
+// otherwise saves the ledger once all servers have answered.
 func (s *eventSender) handleReceipt(m *nats.Msg) {
 	r := &s.repeater
 	var got deliveryReceipt
@@ -159,7 +159,7 @@ func (s *eventSender) beginResend() {
 	for name, p := range r.gaps {
 		first := s.ledger.receivedUpTo(name) + 1
 		if !p.started.IsZero() {
-			since, _ := s.cfg.Recorder.Since(p.started.Add(-repeatBeforeStart)) // 0 on an error, which send then reports
+			since, _ := s.cfg.Recorder.Since(p.started.Add(-repeatBeforeStart)) // ignore a read error here, because sending the batch reports it
 			first = max(first, since)
 		}
 		r.next, r.last = min(r.next, first), max(r.last, p.gapEnd)

@@ -16,7 +16,7 @@ import (
 
 const (
 	segmentSuffix   = ".events"
-	segmentCount    = 8        // segments that share the ring's budget
+	segmentCount    = 8        // number of segment files that the ring's size is divided among
 	indexInterval   = 16 << 10 // bytes between two marks of the sparse index
 	minReserveBytes = 64 << 10 // bytes to reserve for a segment when the disk is nearly full
 )
@@ -48,13 +48,13 @@ type segmentRing struct {
 	bufs        sync.Pool  // *bufio.Reader for scanners
 }
 
-// segment is one file: the records from seq first on.
+// segment is one file of the ring, which holds a consecutive range of records.
 type segment struct {
 	path  string
 	first uint64       // smallest seq that the segment may hold; also the file's name
 	size  int64        // bytes that readers may read; the next record starts here
 	full  bool         // never to be appended to again
-	index []indexEntry // sparse, rising; empty for segments of an earlier run
+	index []indexEntry // sparse index from seq to offset, ascending; empty for segments of an earlier process
 }
 
 // indexEntry is an entry of a segment's sparse index: the offset at which the record with a seq starts.
@@ -248,8 +248,8 @@ func (r *segmentRing) warnOnError(what string, err error) {
 	}
 }
 
-// segmentFileCreator opens a segment for appending and reserves its blocks, so that the segment
-// can be completed even if the disk fills up.
+// segmentFileCreator returns a function that opens a segment for appending and reserves its blocks, so that the segment can
+// be completed even if the disk fills up.
 func segmentFileCreator(segBytes int64) func(path string) (ringFile, error) {
 	return func(path string) (ringFile, error) {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -262,6 +262,6 @@ func segmentFileCreator(segBytes int64) func(path string) (ringFile, error) {
 		if errors.Is(err, syscall.ENOSPC) {
 			return nil, errors.Join(err, f.Close()) // the caller evicts and tries again
 		}
-		return f, nil // any other error: a file system that cannot reserve
+		return f, nil // ignore other errors, which mean that the file system cannot preallocate
 	}
 }

@@ -62,7 +62,7 @@ func segmentOf(dir string, e fs.DirEntry) *segment {
 func (r *segmentRing) recoverLastRecord() (lastRecord, error) {
 	var t lastRecord
 	for i := len(r.segs) - 1; i >= 0; i-- {
-		found, end, err := r.scanTail(i)
+		found, end, err := r.indexAndFindLastRecord(i)
 		if err != nil {
 			return lastRecord{}, fmt.Errorf("read %s: %w", r.segs[i].path, err)
 		}
@@ -78,9 +78,9 @@ func (r *segmentRing) recoverLastRecord() (lastRecord, error) {
 	return t, nil
 }
 
-// scanTail reads a whole segment and builds its sparse index. It returns the segment's last valid record, and the offset
+// indexAndFindLastRecord reads a whole segment and builds its sparse index. It returns the segment's last valid record, and the offset
 // at which that record ends.
-func (r *segmentRing) scanTail(i int) (t lastRecord, end int64, err error) {
+func (r *segmentRing) indexAndFindLastRecord(i int) (t lastRecord, end int64, err error) {
 	seg := r.segs[i]
 	seg.index = nil
 	err = r.scan(r.viewOf(i, 0), func(rec ringRecord) bool {

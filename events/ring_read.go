@@ -11,7 +11,7 @@ import (
 type segmentView struct {
 	path          string
 	offset, size  int64
-	after, before uint64 // seqs that may be in it, both exclusive
+	after, before uint64 // exclusive lower and upper bounds of the seqs in the view
 }
 
 // viewOf returns the part of segment i that holds seqs >= from. The caller holds the lock, or is still opening the ring.
@@ -32,7 +32,7 @@ func (r *segmentRing) viewOf(i int, from uint64) segmentView {
 func (r *segmentRing) viewsFrom(from uint64) []segmentView {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	// The last segment that starts at or before from, or the very first.
+	// Start at the last segment that begins at or before the requested seq, or else at the oldest one.
 	i := max(0, sort.Search(len(r.segs), func(j int) bool { return r.segs[j].first > from })-1)
 	var vs []segmentView
 	for ; i < len(r.segs); i++ {
@@ -41,9 +41,9 @@ func (r *segmentRing) viewsFrom(from uint64) []segmentView {
 	return vs
 }
 
-// read calls fn for each record with seq >= from, in order, until fn returns
-// false or the end as of the call is reached. Damage and eviction show as
-// gaps. No lock is held while fn runs; the record is valid during the call.
+// read calls fn for each record with seq >= from, in order. It stops when fn returns false, or after the record that was
+// newest when it was called. Damage and eviction show as gaps. No lock is held while fn runs; the record is valid only until
+// fn returns.
 func (r *segmentRing) read(from uint64, fn func(ringRecord) bool) error {
 	more := true
 	for _, v := range r.viewsFrom(from) {

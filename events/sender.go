@@ -23,9 +23,9 @@ const (
 type eventSender struct {
 	*Publisher
 	nc      *nats.Conn
-	refused *refusalCollector
+	refused *permissionErrorCollector
 	pacer   batchPacer
-	next    uint64 // the first event that is new to this connection
+	next    uint64 // seq of the first event that this connection has not sent yet
 
 	repeater missedEventResender // used with embedded servers
 	retrier  refusedEventRetrier // used with external servers
@@ -45,7 +45,7 @@ func (s *eventSender) run(ctx context.Context) error {
 		var err error
 		select {
 		case <-ctx.Done():
-		case <-s.cfg.Recorder.synced.above(s.next - 1):
+		case <-s.cfg.Recorder.synced.notifyWhenAbove(s.next - 1):
 			err = s.sendNewEvents(ctx)
 		case m := <-s.repeater.receipts:
 			s.handleReceipt(m)
@@ -80,12 +80,13 @@ func (s *eventSender) sendNewEvents(ctx context.Context) error {
 	return nil
 }
 
-// send reads up to size bytes of the events from first to last, and publishes those that wanted selects. It waits for the
-// server's confirmation, and then pauses to pace the link. done is the last seq that send has processed.
+// send publishes one batch: it reads up to size bytes of events with seqs in [first, last], and publishes those for which
+// the wanted callback returns true. It waits for the server's confirmation, and then pauses to pace the link. The result
+// done is the last seq processed.
 func (s *eventSender) send(ctx context.Context, first, last uint64, size int, wanted func(outgoingEvent) bool) (done uint64, batch []outgoingEvent, err error) {
 	began, bytes := time.Now(), 0
 	var failed error
-	done = last // stays so if the whole range is damaged or evicted
+	done = last // skip the whole range if all its events are damaged or evicted
 	err = s.cfg.Recorder.ring.read(first, func(r ringRecord) bool {
 		if r.seq > last {
 			return false

@@ -19,7 +19,7 @@ import (
 const (
 	serverStartTimeout = 10 * time.Second
 	maxConns           = 16 << 10
-	maxPending         = 8 << 20 // bytes a slow client may keep waiting before it is cut off
+	maxPending         = 8 << 20 // bytes that may queue up for a slow client before it is disconnected
 	serverPingInterval = 30 * time.Second
 	writeDeadline      = 5 * time.Second
 )
@@ -41,9 +41,8 @@ type ServerConfig struct {
 	Advertise   string   // host:port that other servers reach ClusterPort by; "" lets NATS guess
 	Routes      []string // host:port of other servers' cluster ports
 
-	// TLS is the server side of connections from hosts and of routes; it must
-	// verify that client certificates are of this mesh. Nil means that hosts
-	// cannot connect, only anonymous subscribers from loopback.
+	// TLS is the server-side configuration for connections from hosts and for incoming routes. It must verify that client
+	// certificates belong to this mesh. If it is nil, only anonymous subscribers on loopback can connect.
 	TLS *tls.Config
 	// RouteTLS is the client side of routes to other servers.
 	RouteTLS *tls.Config
@@ -53,11 +52,11 @@ type ServerConfig struct {
 	// Only such a host may open routes and publish a leader's events (rollouts, intents,
 	// other hosts). Nil allows every authorized host.
 	Voter func(host string, from net.Addr) bool
-	// Worker returns the name of the worker behind a verified connection that Authorize has refused, and the patterns of the
-	// events that it may subscribe to. Nil admits no workers.
+	// Worker is tried for a verified connection that Authorize has refused. If the connection is a worker's, it returns the
+	// worker's name and the event patterns that it may subscribe to. Nil admits no workers.
 	Worker func(tls.ConnectionState) (host string, hears []string, ok bool)
-	// Operator returns the scope of a verified connection that Authorize has refused, if it is
-	// an operator's. Nil admits no operators.
+	// Operator is tried for a verified connection that Authorize has refused. If the connection is an operator's, it returns
+	// which events the operator may read. Nil admits no operators.
 	Operator func(tls.ConnectionState) (scope Scope, ok bool)
 	// ClientPortTLS replaces TLS at the client port; it must verify client certificates too.
 	ClientPortTLS *tls.Config
@@ -117,7 +116,7 @@ type Server struct {
 
 	mu     sync.Mutex
 	routes []string
-	opts   *server.Options // as the server has them; nil before start
+	opts   *server.Options // the running server's current options; nil before it starts
 	nats   *server.Server  // nil unless running
 }
 

@@ -16,8 +16,8 @@ import (
 //     bound to: anonymous, may subscribe, never publish;
 //   - anything else is refused.
 //
-// All rights are allow-lists. User names and passwords are ignored. Every change of routes
-// checks all clients and routes again, so rights follow Voter without a reconnection.
+// All rights are allow-lists. User names and passwords are ignored. Every change of routes checks all clients and routes
+// again, so a host's rights follow its voter status without a reconnection.
 type clientAuth struct {
 	cfg     *ServerConfig
 	replica *replicaManager
@@ -66,7 +66,7 @@ func (a *clientAuth) hostUser(host string, voter bool) *server.User {
 	// the configured users, of which there are none, and drop the client.
 	p := eventPermissions(append(publishRights(a.cfg.Mesh, host, voter), subjectReceiptRequest+host))
 	p.Subscribe.Allow = append(p.Subscribe.Allow, subjectReceipt+host, subjectRoutes+"*")
-	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowFeeding(p, host))}
+	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowStreamPublishing(p, host))}
 }
 
 // eventPermissions allows subscribing to all events, and publishing only on the given subjects. An
@@ -84,9 +84,9 @@ var leaderHostEvents = []string{
 	"maintenance", "maintenance_failed", "configured", "cordoned", "uncordoned",
 }
 
-// publishRights lists the subjects a host may publish on. A subject that names a host is
-// for that host alone. Subjects of copies name no host, so every host may use them, and
-// consumers have only the event's source. Voters may also publish a leader's events.
+// publishRights lists the subjects a host may publish on. A subject that names a host is for that host alone. Subjects of
+// copies name no host, so every host may use them, and consumers must rely on the event's source attribute to know the
+// sender. Voters may also publish a leader's events.
 func publishRights(mesh, host string, voter bool) []string {
 	p := subjectRoot + "." + mesh + "."
 	allow := []string{

@@ -23,7 +23,7 @@ func (s *Server) options() (*server.Options, error) {
 	o := &server.Options{
 		ServerName: c.Name,
 		Host:       c.Host,
-		Port:       anyPort(c.Port),
+		Port:       natsPortOrRandom(c.Port),
 		DontListen: c.InProcessOnly,
 		NoSigs:     true,
 		// Without a replica there is no JetStream, and no system account, whose
@@ -62,16 +62,16 @@ func (s *Server) options() (*server.Options, error) {
 	return o, nil
 }
 
-// anyPort maps port 0 to nats-server's value for "any free port".
-func anyPort(port int) int {
+// natsPortOrRandom maps port 0 to nats-server's value for "any free port".
+func natsPortOrRandom(port int) int {
 	if port == 0 {
 		return server.RANDOM_PORT
 	}
 	return port
 }
 
-// combineTLSConfigs returns one TLS config that dials like client and accepts like srv, because nats-server takes a single
-// config for both directions of routes.
+// combineTLSConfigs returns one TLS config that uses the client config for outgoing connections and srv for incoming ones,
+// because nats-server takes a single config for both directions of routes.
 func combineTLSConfigs(srv, client *tls.Config) *tls.Config {
 	c := client.Clone()
 	c.ClientAuth = srv.ClientAuth
@@ -128,7 +128,7 @@ func (l *natsLog) Errorf(format string, v ...any) {
 	if isRoutineJetStreamWarning(msg) || strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
 		level = slog.LevelDebug
 	}
-	l.log.Log(context.Background(), level, fmt.Sprintf("%.300s", msg)) // it may quote the bytes of a stray client
+	l.log.Log(context.Background(), level, fmt.Sprintf("%.300s", msg)) // truncate, because the message may quote arbitrary bytes from a stray client
 }
 
 // Fatalf implements server.Logger. It records the error and returns, instead of ending the process.

@@ -13,25 +13,25 @@ import (
 type deliveryTracker struct {
 	ledger          *deliveryLedger
 	connectedServer string                          // name of the connected server
-	paths           map[string]*serverDeliveryState // by name, for each server that events reach now, including the connected one
+	paths           map[string]*serverDeliveryState // delivery state of each reachable server, including the connected one, by name
 	lastRequest     uint64                          // number of the last receipt request; each connection starts at a random number
-	staleUpTo       uint64                          // requests up to this number were made before the paths last changed
+	staleUpTo       uint64                          // receipt requests up to this number predate the last change of routes
 	reachesAll      bool                            // there is a path to every server of the cluster
 }
 
 // serverDeliveryState is the delivery state of one server for as long as the route to it stays unbroken.
 type serverDeliveryState struct {
 	route   uint64         // id of the NATS route; 0 for the connected server
-	gapEnd  uint64         // last event that was sent before this path existed and must be sent again; 0: none
+	gapEnd  uint64         // last seq to resend, because it was sent before this route existed; 0 if none
 	receipt receiptRequest // last request that the server has answered; zero if that request is stale
 	started time.Time      // when the server started; zero until it has answered
 }
 
-// applyReceipt processes a receipt. sent is the seq of the last event sent so far. It reports whether the paths have
-// changed, in which case all servers must be asked for new receipts.
+// applyReceipt processes a receipt. sent is the seq of the last event sent so far. It reports whether the routes between
+// servers have changed, in which case all servers must be asked for new receipts.
 func (s *deliveryTracker) applyReceipt(r deliveryReceipt, sent uint64, now time.Time) (changed bool) {
 	if r.Server == s.connectedServer {
-		changed = s.updatePaths(r, sent)
+		changed = s.updateReachableServers(r, sent)
 	}
 	p := s.paths[r.Server]
 	if p == nil {
@@ -45,9 +45,9 @@ func (s *deliveryTracker) applyReceipt(r deliveryReceipt, sent uint64, now time.
 	return changed
 }
 
-// updatePaths replaces the paths by the routes in a receipt from the connected server. A new path starts with a gap if its
-// server has not confirmed all events up to sent.
-func (s *deliveryTracker) updatePaths(r deliveryReceipt, sent uint64) (changed bool) {
+// updateReachableServers updates the set of reachable servers from the routes in a receipt of the connected server. A server behind a
+// new route is marked as having missed events, unless it has confirmed all that were sent so far.
+func (s *deliveryTracker) updateReachableServers(r deliveryReceipt, sent uint64) (changed bool) {
 	next := map[string]*serverDeliveryState{}
 	keep := func(name string, route uint64) {
 		p := s.paths[name]
@@ -73,7 +73,7 @@ func (s *deliveryTracker) updatePaths(r deliveryReceipt, sent uint64) (changed b
 	return changed
 }
 
-// nextReceiptRequest returns the next receipt request, which covers the events up to seq sent.
+// nextReceiptRequest returns the next receipt request, which covers the events up to the given seq.
 func (s *deliveryTracker) nextReceiptRequest(sent uint64) receiptRequest {
 	s.lastRequest++
 	return receiptRequest{Number: s.lastRequest, Seq: sent}
@@ -98,13 +98,13 @@ func (s *deliveryTracker) updateLedger() {
 		}
 		floor = min(floor, l.receivedUpTo(name))
 	}
-	if s.reachesAll { // any other server has left the cluster
+	if s.reachesAll { // all servers are reachable, so any other in the ledger has left the cluster
 		maps.DeleteFunc(l.Taken, func(name string, _ uint64) bool { return s.paths[name] == nil })
 		l.Floor = max(l.Floor, floor)
 	}
 }
 
-// allAnswered reports whether every server with a path has given a receipt for seq.
+// allAnswered reports whether every reachable server has given a receipt for seq.
 func (s *deliveryTracker) allAnswered(seq uint64) bool {
 	for _, p := range s.paths {
 		if p.receipt.Seq < seq {
@@ -114,15 +114,15 @@ func (s *deliveryTracker) allAnswered(seq uint64) bool {
 	return true
 }
 
-// serversWithGaps returns the paths to the servers that have missed events, by server name.
+// serversWithGaps returns the delivery state of the servers that have missed events, by server name.
 func (s *deliveryTracker) serversWithGaps() map[string]*serverDeliveryState {
 	gaps := maps.Clone(s.paths)
 	maps.DeleteFunc(gaps, func(_ string, p *serverDeliveryState) bool { return p.gapEnd == 0 })
 	return gaps
 }
 
-// markGapsFilled records that the missed events have been sent again. A path that has broken since then has been replaced in
-// s.paths, so clearing its gap has no effect.
+// markGapsFilled records that the missed events have been sent again. If a server's route has broken meanwhile, the server
+// has a new entry in s.paths, which is not affected.
 func (s *deliveryTracker) markGapsFilled(gaps map[string]*serverDeliveryState) {
 	for _, p := range gaps {
 		p.gapEnd = 0

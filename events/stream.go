@@ -19,7 +19,7 @@ const (
 	// The stream stores a message under the event's own subject. Plain subscribers never see it.
 	feedRoot = "ganglion-stream"
 
-	// duplicateWindow is how long the stream remembers an id.
+	// duplicateWindow is how long the JetStream stream remembers a message id in order to drop duplicates.
 	duplicateWindow = 10 * time.Minute
 	// apiTimeout is how long JetStream may take to answer a request.
 	apiTimeout = 5 * time.Second
@@ -31,7 +31,7 @@ const (
 	codeNotFound    = uint16(server.JSStreamNotFoundErr)
 	codeNoReplicas  = uint16(server.JSStreamReplicasNotSupportedErr)
 	codeTooLarge    = uint16(server.JSStreamMessageExceedsMaximumErr)
-	codeForbidden   = 19001 // the gate never passes this message
+	codeForbidden   = 19001 // streamGate refuses the message, and retrying cannot help
 )
 
 // StreamName returns the name of a mesh's JetStream stream.
@@ -114,8 +114,8 @@ func streamMetaOf(info *server.StreamInfo) streamMeta {
 	return m
 }
 
-// successor returns the identity of a stream that has m's messages up to last, under the same
-// sequence numbers.
+// successor returns the metadata for a rebuilt stream that takes over m's messages under the same sequence numbers. last is
+// the highest sequence number that it takes over.
 func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 	next := streamMeta{Epoch: epoch, ID: id, Voters: m.Voters}
 	if m.ID == 0 {
@@ -128,8 +128,8 @@ func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 	return next
 }
 
-// contains reports whether the stream m, whose last sequence number is last, has received all messages up to p, directly or
-// from a predecessor.
+// contains reports whether the stream has received all messages up to position p, directly or from a predecessor. last is
+// the stream's last sequence number.
 func (m streamMeta) contains(p streamPosition, last uint64) bool {
 	return p.Seq <= last && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
 }

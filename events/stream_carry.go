@@ -54,9 +54,9 @@ func (d replicaDir) markComplete() error {
 	return os.RemoveAll(d.oldStore())
 }
 
-// prepare makes now/ the store of the configured epoch, before the server starts. It moves the stream of another epoch to
-// old/, unless that stream is incomplete and old/ already has one. A lone voter adopts the old stream as it is. Each step
-// can be repeated after a crash.
+// prepare sets up the directory now/ as the JetStream store for the current set of voters (the epoch), before the server
+// starts. It moves the stream of another epoch to old/, unless that stream is incomplete and old/ already has one. A lone
+// voter adopts the old stream as it is. Each step can be repeated after a crash.
 func (d replicaDir) prepare(r *ReplicaConfig, mesh string) error {
 	marker, old := filepath.Join(d.currentStore(), "epoch"), d.oldStream(mesh)
 	storedEpoch, err := os.ReadFile(marker)
@@ -89,7 +89,7 @@ func (d replicaDir) prepare(r *ReplicaConfig, mesh string) error {
 	return moveDir(old, streamDirIn(d.currentStore(), r.account(), mesh))
 }
 
-// moveDir replaces the directory to by from.
+// moveDir renames a directory, replacing whatever is at the destination.
 func moveDir(from, to string) error {
 	if err := errors.Join(os.RemoveAll(to), os.MkdirAll(filepath.Dir(to), 0o700)); err != nil {
 		return err
@@ -129,8 +129,8 @@ func convertToSingleReplica(dir string) error {
 	)
 }
 
-// withOldStream starts a temporary in-process server on the stream in old/, and calls use with a connection to it. It does
-// nothing if there is no old stream.
+// withOldStream starts a temporary in-process server on the stream in old/, and passes a connection to it to the callback.
+// It does nothing if there is no old stream.
 func (d replicaDir) withOldStream(ctx context.Context, cfg *ServerConfig, use func(*nats.Conn, *server.StreamInfo) error) error {
 	if !pathExists(d.oldStream(cfg.Mesh)) {
 		return nil
@@ -196,8 +196,8 @@ func rewindConsumers(ctx context.Context, nc *nats.Conn, info *server.StreamInfo
 	return nil
 }
 
-// restoreFromSnapshot copies the stream from the server at old to the server at nc by a snapshot, which keeps sequence numbers, times
-// and the positions of consumers.
+// restoreFromSnapshot copies the stream from one server (connection old) to another (connection nc). It uses a snapshot,
+// which keeps sequence numbers, times and the positions of consumers.
 func (k *replicaManager) restoreFromSnapshot(ctx context.Context, old, nc *nats.Conn, spec streamSpec) error {
 	chunks, err := old.SubscribeSync(old.NewInbox())
 	if err != nil {
@@ -249,8 +249,8 @@ func copySnapshotChunk(ctx context.Context, chunks *nats.Subscription, nc *nats.
 	return len(chunk.Data) == 0, decodeJetStreamAnswer(answer.Data, nil)
 }
 
-// awaitRestored waits until the stream at nc has the messages and the durable consumers of that at
-// old. JetStream assigns the consumers after it has confirmed the restore.
+// awaitRestored waits until the restored stream has all the messages and durable consumers of the old one. JetStream assigns
+// the consumers only after it has confirmed the restore.
 func (k *replicaManager) awaitRestored(ctx context.Context, old, nc *nats.Conn, was *server.StreamInfo) error {
 	consumers, err := consumersOf(ctx, old, was.Config.Name)
 	if err != nil {

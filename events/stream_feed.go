@@ -135,13 +135,14 @@ func (s *Stream) runSession(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 				return context.Cause(ctx)
-			case <-s.cfg.Recorder.synced.above(fed.seq):
+			case <-s.cfg.Recorder.synced.notifyWhenAbove(fed.seq):
 				continue
 			case <-time.After(sleep.Tick(s.cfg.Look)):
 			}
 		}
 
-		// An acknowledgement does not say which stream gave it, so the check follows each batch.
+		// Verify the stream's identity after each batch, because an acknowledgement does not show whether the stream has
+		// been rebuilt.
 		if err := s.verifyOrRewindFeedCursor(ctx, nc, fed); err != nil {
 			return err
 		}
@@ -153,8 +154,8 @@ func (s *Stream) runSession(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// verifyOrRewindFeedCursor sets the cursor to fed if the stream holds all events up to that position. Otherwise it rewinds
-// the cursor to the oldest recorded event that is within the stream's maximum age.
+// verifyOrRewindFeedCursor moves the cursor to the given position if the stream holds all events up to there. Otherwise it
+// rewinds the cursor to the oldest recorded event that is within the stream's maximum age.
 func (s *Stream) verifyOrRewindFeedCursor(ctx context.Context, nc *nats.Conn, fed feedCursor) error {
 	info, err := s.fetchInfo(ctx, nc)
 	if err != nil {
@@ -271,7 +272,7 @@ func (s *Stream) sendBatch(ctx context.Context, nc *nats.Conn, acks *nats.Subscr
 	return fed, bytes, nil
 }
 
-// deduplicationHeader returns the header of a message in the stream, which drops duplicates of an id.
+// deduplicationHeader returns the message header with the id by which JetStream drops duplicates.
 func deduplicationHeader(id string) nats.Header {
 	return nats.Header{"Content-Type": {ContentType}, nats.MsgIdHdr: {id}}
 }
@@ -294,8 +295,8 @@ func nextAck(ctx context.Context, acks *nats.Subscription) (uint64, error) {
 // feedCursorName is the file of the feedCursor, beside the recorder's segments.
 const feedCursorName = "streamed"
 
-// feedCursor records how far this host has fed the stream: the stream had all the host's events up to seq when it had
-// reached position at.
+// feedCursor records how far this host has fed the stream. It pairs the seq of the host's last stored event with the
+// stream's position at that time.
 type feedCursor struct {
 	seq uint64
 	at  streamPosition

@@ -15,8 +15,8 @@ import (
 
 const (
 	gateRoot = "_GANGLION"
-	gateAPI  = "JS"   // stands for $JS
-	gateFeed = "FEED" // stands for ganglion-stream.<mesh>
+	gateAPI  = "JS"   // subject token to which clients' $JS requests are mapped
+	gateFeed = "FEED" // subject token to which ganglion-stream.<mesh> messages are mapped
 	gateBack = "BACK" // prefixed to a request's reply subject inside the stream's account
 
 	inboxRoot = "_INBOX" // prefix of consumers' inboxes
@@ -87,9 +87,9 @@ func checkConsumerRequest(request []byte) error {
 	return nil
 }
 
-// filterFeed checks a host's message to ganglion-stream.<mesh>.<host>.<subject>. It returns the message to forward, or the
+// filterHostPublish checks a host's message to ganglion-stream.<mesh>.<host>.<subject>. It returns the message to forward, or the
 // reason to refuse it.
-func (g streamGate) filterFeed(host, subject string, data []byte) (*nats.Msg, error) {
+func (g streamGate) filterHostPublish(host, subject string, data []byte) (*nats.Msg, error) {
 	if subject == feedInfo {
 		return &nats.Msg{Subject: streamAPISubject("STREAM.INFO", g.mesh)}, nil
 	}
@@ -108,16 +108,16 @@ func (g streamGate) filterFeed(host, subject string, data []byte) (*nats.Msg, er
 		return nil, fmt.Errorf("host %s may not publish event %s on %.200s", host, e.ID, subject)
 	}
 
-	id := e.ID // two leaders may record one decision
+	id := e.ID // voters use the bare id, so that a decision recorded by two leaders is stored once
 	if !voter {
 		id = host + "/" + id // otherwise a host could get another host's event dropped as a duplicate
 	}
 	return &nats.Msg{Subject: feedRoot + "." + g.mesh + "." + host + "." + subject, Header: deduplicationHeader(id), Data: data}, nil
 }
 
-// serveGate subscribes to clients' messages on outer, a connection in the clients' account, and forwards the permitted ones
-// on inner, a connection in the stream's account.
-func (k *replicaManager) serveGate(outer, inner *nats.Conn) error {
+// forwardClientRequests subscribes to clients' messages and forwards the permitted ones to the stream. outer is a connection in the
+// clients' NATS account, and inner is one in the stream's account.
+func (k *replicaManager) forwardClientRequests(outer, inner *nats.Conn) error {
 	g := streamGate{mesh: k.cfg.Mesh, isOrWasVoter: k.isOrWasVoter}
 	api, feed := k.cfg.gateSubject(gateAPI), k.cfg.gateSubject(gateFeed)
 	for prefix, handle := range map[string]nats.MsgHandler{
@@ -130,7 +130,7 @@ func (k *replicaManager) serveGate(outer, inner *nats.Conn) error {
 		feed: func(m *nats.Msg) {
 			host, subject, _ := strings.Cut(strings.TrimPrefix(m.Subject, feed), ".")
 			if strings.HasPrefix(m.Reply, ackRoot+"."+host+".") {
-				passed, err := g.filterFeed(host, subject, m.Data)
+				passed, err := g.filterHostPublish(host, subject, m.Data)
 				k.forwardOrRefuse(inner, passed, err, m.Reply)
 			}
 		},

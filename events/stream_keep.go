@@ -36,7 +36,8 @@ const (
 // ErrReplicaStopped says that JetStream has stopped on a server. Core NATS keeps running there.
 var ErrReplicaStopped = errors.New("JetStream has stopped on this voter, which cannot write to its disk")
 
-// ErrBoundsDiffer says that the voters are configured with different bounds. The stream keeps its current bounds.
+// ErrBoundsDiffer says that the voters are configured with different age or size limits for the stream. The stream keeps its
+// current limits.
 var ErrBoundsDiffer = errors.New("the voters differ in nats_stream_age or nats_stream_size")
 
 var errNotBuilt = errors.New("the voters are building the stream")
@@ -61,7 +62,7 @@ type replicaManager struct {
 type replicaReport struct {
 	Host   string
 	Bounds StreamBounds
-	Whole  bool // the voter has seen the stream of this epoch finished
+	Whole  bool // whether the voter has seen the stream fully built for the current set of voters
 	// Old says that the voter has a replica from an earlier epoch. Last and Consumers are that replica's last sequence
 	// number and its number of consumers.
 	Old       bool
@@ -168,10 +169,10 @@ func (k *replicaManager) runSession(ctx context.Context) error {
 
 	polls, err := inner.Subscribe(pollSubject, func(m *nats.Msg) {
 		if body, err := json.Marshal(k.report.Load()); err == nil {
-			_ = m.Respond(body) // the poll times out
+			_ = m.Respond(body) // if the reply fails, the poll just times out
 		}
 	})
-	if err = cmp.Or(err, k.serveGate(outer, inner)); err != nil {
+	if err = cmp.Or(err, k.forwardClientRequests(outer, inner)); err != nil {
 		return err
 	}
 
@@ -224,7 +225,7 @@ func (k *replicaManager) reconcile(ctx context.Context, nc *nats.Conn) error {
 	switch {
 	case err == nil && streamMetaOf(&info).Epoch == k.cfg.Replica.Epoch:
 		return k.maintainStream(ctx, nc, &info)
-	case err == nil && k.cfg.Replica.Voters == 1: // replicaDir.prepare has moved it here
+	case err == nil && k.cfg.Replica.Voters == 1: // a lone voter has adopted the old stream in replicaDir.prepare
 		if err := rewindConsumers(ctx, nc, &info); err != nil {
 			return err
 		}
@@ -238,7 +239,7 @@ func (k *replicaManager) reconcile(ctx context.Context, nc *nats.Conn) error {
 	// This epoch has no usable stream. The voters choose one of them to build it.
 	reports := k.pollVoters(ctx, nc)
 	if errors.Is(err, errNoAnswer) && slices.ContainsFunc(reports, func(b replicaReport) bool { return b.Whole }) {
-		return err // the stream only lacks a leader; otherwise an unresponsive stream is left over from a failed restore
+		return err // a finished stream exists and only lacks a leader; it is not left over from a failed restore
 	}
 	builder, chooseErr := chooseStreamBuilder(reports, k.cfg.Replica.Voters, time.Since(k.began))
 	if chooseErr != nil || builder != k.cfg.Name {
@@ -302,7 +303,7 @@ func (k *replicaManager) streamSpecFor(meta streamMeta, replicas int) streamSpec
 // replicas only on servers that it has seen, so absent voters get their replicas later.
 func (k *replicaManager) buildStream(ctx context.Context, nc *nats.Conn, reports []replicaReport) error {
 	if !k.report.Load().Old {
-		meta := withReportingVoters(streamMeta{Epoch: k.cfg.Replica.Epoch, ID: rand.Uint64()}, reports)
+		meta := withVotersFromReports(streamMeta{Epoch: k.cfg.Replica.Epoch, ID: rand.Uint64()}, reports)
 		if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.CREATE", k.cfg.Mesh), k.streamSpecFor(meta, len(reports)), nil); err != nil {
 			return fmt.Errorf("create the stream: %w", err)
 		}
@@ -314,7 +315,7 @@ func (k *replicaManager) buildStream(ctx context.Context, nc *nats.Conn, reports
 			return err
 		}
 		unfinished := streamMetaOf(info)
-		unfinished.Epoch = "" // never the current epoch, even if an earlier set of voters has come back
+		unfinished.Epoch = "" // clear the epoch, so that the copy never looks finished, even if former voters return
 		if err := k.restoreFromSnapshot(ctx, old, nc, k.streamSpecFor(unfinished, len(reports))); err != nil {
 			return err
 		}
@@ -332,10 +333,10 @@ func (k *replicaManager) buildStream(ctx context.Context, nc *nats.Conn, reports
 	return errNotBuilt
 }
 
-// markStreamBuilt stamps the current epoch on a stream that now has the content of old. It returns errNotBuilt even on success,
-// because only the next reconcile opens the gate.
+// markStreamBuilt marks a stream as finished, by writing the current epoch into its metadata once it has the old stream's
+// content. It returns errNotBuilt even on success, because clients are let in only by the next reconcile.
 func (k *replicaManager) markStreamBuilt(ctx context.Context, nc *nats.Conn, old *server.StreamInfo, reports []replicaReport) error {
-	meta := withReportingVoters(streamMetaOf(old).successor(k.cfg.Replica.Epoch, rand.Uint64(), old.State.LastSeq), reports)
+	meta := withVotersFromReports(streamMetaOf(old).successor(k.cfg.Replica.Epoch, rand.Uint64(), old.State.LastSeq), reports)
 	if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.UPDATE", k.cfg.Mesh), k.streamSpecFor(meta, len(reports)), nil); err != nil {
 		return fmt.Errorf("finish the stream: %w", err)
 	}
@@ -343,7 +344,7 @@ func (k *replicaManager) markStreamBuilt(ctx context.Context, nc *nats.Conn, old
 	return errNotBuilt
 }
 
-func withReportingVoters(meta streamMeta, reports []replicaReport) streamMeta {
+func withVotersFromReports(meta streamMeta, reports []replicaReport) streamMeta {
 	meta.Voters = slices.Clone(meta.Voters)
 	for _, b := range reports {
 		if !slices.Contains(meta.Voters, b.Host) {
@@ -353,8 +354,8 @@ func withReportingVoters(meta streamMeta, reports []replicaReport) streamMeta {
 	return meta
 }
 
-// maintainStream opens the gate for a finished stream, drops the old replica once the new one has caught
-// up, and applies the bounds on which the voters agree.
+// maintainStream lets clients use a finished stream, drops the old replica once the new one has caught up, and applies the
+// age and size limits on which the voters agree.
 func (k *replicaManager) maintainStream(ctx context.Context, nc *nats.Conn, info *server.StreamInfo) error {
 	meta, r := streamMetaOf(info), k.cfg.Replica
 	k.meta.Store(&meta)
@@ -380,7 +381,7 @@ func (k *replicaManager) maintainStream(ctx context.Context, nc *nats.Conn, info
 		return nil
 	}
 
-	spec := k.streamSpecFor(withReportingVoters(meta, reports), max(len(reports), info.Config.Replicas))
+	spec := k.streamSpecFor(withVotersFromReports(meta, reports), max(len(reports), info.Config.Replicas))
 	if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.UPDATE", k.cfg.Mesh), spec, nil); err != nil {
 		return fmt.Errorf("update the stream: %w", err)
 	}

@@ -83,7 +83,7 @@ func (s *Stream) withReader(ctx context.Context, read func(*streamReader) error)
 	return nil
 }
 
-// scan is Stream.Read with the filter as a pattern.
+// scan calls fn for each stored event that matches a NATS subject pattern. The other arguments are those of Stream.Read.
 func (r *streamReader) scan(pattern string, since time.Time, skip func(string) bool, fn func(Event) bool) error {
 	ask := server.JSApiMsgGetRequest{Seq: 1, NextFor: subjectRoot + "." + r.mesh + "." + pattern, Batch: 2000, MaxBytes: 1 << 20}
 	if !since.IsZero() {
@@ -152,7 +152,8 @@ func (r *streamReader) fetchPage(ask server.JSApiMsgGetRequest, timeout time.Dur
 	return page, true, nil
 }
 
-// sourceHostOf returns the host of an event as a recorder has written it, without parsing it.
+// sourceHostOf extracts the source host from an event's JSON without parsing it. It relies on the exact format that a
+// recorder writes.
 func sourceHostOf(json []byte) string {
 	_, rest, _ := bytes.Cut(json, []byte(`"source":"`+sourcePrefix))
 	host, _, _ := bytes.Cut(rest, []byte(`"`))

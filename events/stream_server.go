@@ -43,7 +43,8 @@ func (r *ReplicaConfig) systemAccount() string { return "SYSTEM-" + r.Epoch }
 func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
 	r := c.Replica
 	o.JetStream, o.StoreDir, o.SyncAlways, o.DisableJetStreamBanner = true, replicaDir(r.Dir).currentStore(), true, true
-	// The stream has its own bound. A limit by the free space would refuse the stored stream later.
+	// Set practically no storage limit, because the stream has its own. A limit based on free disk space could later make
+	// JetStream refuse the stream that is already stored.
 	o.JetStreamMaxStore, o.JetStreamMaxMemory = 1<<50, 64<<20
 	o.NoSystemAccount, o.SystemAccount = false, r.systemAccount()
 	if r.Voters > 1 {
@@ -65,8 +66,8 @@ func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
 // accounts returns the accounts of a server with a replica; nil for others. nats-server consumes
 // them, so each reload needs new ones.
 //
-// Requests for the stream are mapped to this server's gate. Only inboxes lead back from the stream's
-// account, so no reply or deliver subject can put a message on the subject of an event.
+// Clients' requests for the stream are mapped to this server's streamGate. The stream's account exports only inbox subjects
+// back to clients, so a client cannot forge an event through a reply or deliver subject.
 func (c *ServerConfig) accounts() ([]*server.Account, error) {
 	r := c.Replica
 	if r == nil {
@@ -96,8 +97,8 @@ func (c *ServerConfig) allowConsumers(p *server.Permissions) *server.Permissions
 	return p
 }
 
-// allowFeeding lets a host feed the stream with its own events.
-func (c *ServerConfig) allowFeeding(p *server.Permissions, host string) *server.Permissions {
+// allowStreamPublishing lets a host feed the stream with its own events.
+func (c *ServerConfig) allowStreamPublishing(p *server.Permissions, host string) *server.Permissions {
 	if c.Replica != nil {
 		p.Publish.Allow = append(p.Publish.Allow, c.gateSubject(gateFeed)+host+".>")
 		p.Subscribe.Allow = append(p.Subscribe.Allow, ackRoot+"."+host+".>")

@@ -423,7 +423,7 @@ func TestGateTakesOnlyAHostsOwnEvents(t *testing.T) {
 		{"n1", "n1", "host/n2", "host.booted", "host.n2.booted", ""},
 	} {
 		e := Event{ID: id, Source: sourcePrefix + c.source, Subject: c.subject, Type: TypePrefix + c.kind, Data: json.RawMessage("{}")}
-		m, err := g.filterFeed(c.host, c.on, e.appendJSON(nil))
+		m, err := g.filterHostPublish(c.host, c.on, e.appendJSON(nil))
 		if (err == nil) != (c.id != "") || err == nil && m.Header.Get(nats.MsgIdHdr) != c.id {
 			t.Errorf("%+v: %v, %v", c, m, err)
 		}
@@ -436,7 +436,7 @@ func FuzzGate(f *testing.F) {
 	f.Add("API.CONSUMER.CREATE.ganglion-main", []byte(`{"config":{"deliver_subject":"_INBOX.a"}}`))
 	g := streamGate{mesh: "main", isOrWasVoter: func(string) bool { return false }}
 	f.Fuzz(func(t *testing.T, subject string, data []byte) {
-		if m, err := g.filterFeed("n1", subject, data); err == nil && subject != feedInfo {
+		if m, err := g.filterHostPublish("n1", subject, data); err == nil && subject != feedInfo {
 			if e, _ := Parse(m.Data); e.Host() != "n1" || !strings.HasPrefix(m.Subject, "ganglion-stream.main.n1.") {
 				t.Errorf("passed %s on %s", m.Data, m.Subject)
 			}

@@ -5,9 +5,9 @@ import "time"
 // maxOverlapEvents is how many confirmed events are sent again after a reconnection, at most.
 const maxOverlapEvents = 1024
 
-// resendWindow remembers the batches that a server confirmed within span before the latest confirmation. They are sent
-// again on the next connection, because a dying server may confirm events without forwarding them. The window uses the time
-// of confirmation, not of recording, so that a burst's backlog is not resent as a whole whenever a connection breaks.
+// resendWindow remembers the batches that a server confirmed shortly before its latest confirmation. They are sent again on
+// the next connection, because a dying server may confirm events without forwarding them. The window uses the time of
+// confirmation, not of recording, so that a burst's backlog is not resent as a whole whenever a connection breaks.
 type resendWindow struct {
 	span  time.Duration
 	marks []batchMark // oldest first
@@ -19,7 +19,8 @@ type batchMark struct {
 	at    time.Time
 }
 
-// addBatch records that the batch that starts at seq first was confirmed, and drops batches that have left the window.
+// addBatch records that a batch was confirmed, given the seq of its first event. It drops the batches that have left the
+// window.
 func (t *resendWindow) addBatch(first uint64, now time.Time) {
 	t.marks = append(t.marks, batchMark{first, now})
 	for now.Sub(t.marks[0].at) >= t.span && len(t.marks) > 1 || first-t.marks[0].first >= maxOverlapEvents {
@@ -27,7 +28,7 @@ func (t *resendWindow) addBatch(first uint64, now time.Time) {
 	}
 }
 
-// restart resets the window for a new connection whose first event is next.
+// restart resets the window for a new connection that starts sending at the given seq.
 func (t *resendWindow) restart(next uint64, now time.Time) { t.marks = []batchMark{{next, now}} }
 
 // resumeSeq is the seq to start from on a new connection.
@@ -45,7 +46,7 @@ func (p *Publisher) resumeSeq() (next uint64) {
 }
 
 // initialResumeSeq returns the seq to start from on the first connection of this process. The confirmation times of earlier
-// events are unknown, so it applies the overlap to their recording times.
+// events are unknown, so it uses their recording times to find those within cfg.Overlap.
 func (p *Publisher) initialResumeSeq() uint64 {
 	next := p.cursor.seq + 1
 	if p.cursor.seq == 0 {

@@ -96,7 +96,7 @@ func (u *Upstream) connectTarget(dialer *ctxDialer) (urls string, opts []nats.Op
 
 	opts = []nats.Option{nats.IgnoreDiscoveredServers()}
 	if u.TLS != nil {
-		opts = append(opts, nats.Secure(dialer.withRefusalCheck(u.TLS)))
+		opts = append(opts, nats.Secure(dialer.withServerCertCheck(u.TLS)))
 	}
 	if u.Creds != "" {
 		opts = append(opts, nats.UserCredentials(u.Creds))
@@ -115,9 +115,9 @@ func closedErr(nc *nats.Conn) error {
 // cannot delay a shutdown.
 type ctxDialer struct {
 	ctx     context.Context
-	lastErr error // of the last dial; nats.Connect dials one after the other
+	lastErr error // error of the last dial; needs no lock, because nats.Connect dials sequentially
 	refuse  func(tls.ConnectionState) error
-	server  atomic.Pointer[tls.ConnectionState] // at the other end of the last TLS connection
+	server  atomic.Pointer[tls.ConnectionState] // TLS state of the last connection, which identifies its server
 }
 
 // Dial implements nats.CustomDialer.
@@ -130,22 +130,22 @@ func (d *ctxDialer) Dial(network, address string) (net.Conn, error) {
 		return nil, err
 	}
 	context.AfterFunc(d.ctx, func() { _ = c.Close() })
-	return &guardedConn{c, d}, nil
+	return &certRecheckingConn{c, d}, nil
 }
 
-// withRefusalCheck returns a copy of c that also rejects the servers that d.refuse rejects.
-func (d *ctxDialer) withRefusalCheck(c *tls.Config) *tls.Config {
+// withServerCertCheck returns a copy of c that also rejects the servers that d.refuse rejects.
+func (d *ctxDialer) withServerCertCheck(c *tls.Config) *tls.Config {
 	if d.refuse == nil {
 		return c.Clone()
 	}
-	return alsoVerify(c, func(cs tls.ConnectionState) error {
+	return withExtraTLSVerification(c, func(cs tls.ConnectionState) error {
 		d.server.Store(&cs)
 		return d.refuse(cs)
 	})
 }
 
-// alsoVerify returns a copy of c that calls more after c's own VerifyConnection.
-func alsoVerify(c *tls.Config, more func(tls.ConnectionState) error) *tls.Config {
+// withExtraTLSVerification returns a copy of c that runs an additional check after c's own VerifyConnection.
+func withExtraTLSVerification(c *tls.Config, more func(tls.ConnectionState) error) *tls.Config {
 	c = c.Clone()
 	verify := c.VerifyConnection
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
@@ -159,13 +159,13 @@ func alsoVerify(c *tls.Config, more func(tls.ConnectionState) error) *tls.Config
 	return c
 }
 
-// guardedConn fails its reads as soon as the dialer's refuse function rejects the server's certificate.
-type guardedConn struct {
+// certRecheckingConn fails its reads as soon as the dialer's refuse function rejects the server's certificate.
+type certRecheckingConn struct {
 	net.Conn
 	dialer *ctxDialer
 }
 
-func (c *guardedConn) Read(b []byte) (int, error) {
+func (c *certRecheckingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if cs := c.dialer.server.Load(); cs != nil {
 		if refused := c.dialer.refuse(*cs); refused != nil {

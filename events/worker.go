@@ -26,7 +26,7 @@ func (a *clientAuth) admitWorker(c server.ClientAuthentication, state *tls.Conne
 		}
 	}
 
-	c.RegisterUser(&server.User{Permissions: a.cfg.allowFeeding(&server.Permissions{
+	c.RegisterUser(&server.User{Permissions: a.cfg.allowStreamPublishing(&server.Permissions{
 		Publish:   &server.SubjectPermission{Allow: append(publishRights(a.cfg.Mesh, host, false), subjectReceiptRequest+host)},
 		Subscribe: &server.SubjectPermission{Allow: subscribe},
 	}, host)})
