@@ -34,16 +34,17 @@ func (e *ConflictError) Error() string {
 // Before a state exchange on joining is merged, serf calls it for all hosts in the exchange, and one refusal rejects
 // the whole exchange.
 //
-// A name belongs to one address. If two other hosts claim a name, memberlist keeps the first. admission decides
-// conflicts over this host's own name. A newcomer finds the name's holder in the state of the first host that it asks,
-// merges nothing, and so never enters the mesh. The holder refuses the newcomer and keeps running.
+// A name belongs to one address. If two other hosts claim a name, memberlist keeps the first; admission decides only
+// conflicts over this host's own name. A joining host whose name is taken sees the conflict in its first state exchange,
+// rejects the exchange, and so never enters the mesh. The host that already has the name refuses the joining host and keeps
+// running.
 //
 // It is called under memberlist's node lock: it takes no lock of memberlist or
 // serf and does not block.
 type admission struct {
 	name, mesh        string
 	self              netip.AddrPort
-	former            []netip.AddrPort // this host's earlier addresses, which are no conflict until formerUntil
+	former            []netip.AddrPort // this host's earlier addresses; until formerUntil they cause no name conflict
 	formerUntil       time.Time
 	onConflict        func(addr string)
 	onRefusedExchange func([]*serf.Member) // receives the hosts in an exchange that is refused; may be nil
@@ -52,7 +53,7 @@ type admission struct {
 // NotifyMerge implements serf.MergeDelegate.
 func (a *admission) NotifyMerge(hosts []*serf.Member) error {
 	for _, h := range hosts {
-		if err := a.check(h); err != nil {
+		if err := a.checkMeshAndName(h); err != nil {
 			if a.onRefusedExchange != nil {
 				a.onRefusedExchange(hosts)
 			}
@@ -62,7 +63,7 @@ func (a *admission) NotifyMerge(hosts []*serf.Member) error {
 	return nil
 }
 
-func (a *admission) check(h *serf.Member) error {
+func (a *admission) checkMeshAndName(h *serf.Member) error {
 	if !nameRule().MatchString(h.Name) {
 		return fmt.Errorf("refuse host: its name %.80q breaks the rules", h.Name)
 	}
@@ -81,11 +82,11 @@ func (a *admission) check(h *serf.Member) error {
 	return nil
 }
 
-// admissionCache caches which hosts serf and admission have accepted with which tags. memberlist asks again for each
-// repeated message and for each host in a state exchange, and serf would decode the tags every time. It is called under
-// memberlist's node lock.
+// admissionCache remembers the hosts that have passed the admission check, and the tags that they had. memberlist repeats
+// the check for each repeated message and for each host in a state exchange, and without the cache serf would decode the
+// tags every time. The cache is used under memberlist's node lock.
 type admissionCache struct {
-	self  string // this host's name; never cached, because it may be in conflict
+	self  string // this host's name; always checked, because another host may claim it
 	check memberlist.AliveDelegate
 	seed  maphash.Seed
 	tags  map[string]uint64 // by host: the hash of its accepted tags

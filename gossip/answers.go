@@ -68,7 +68,7 @@ func (p *Pool) Seek(ctx context.Context) {
 	}
 	absent := p.joinCandidates(ctx, known)
 	for _, at := range absent[:min(len(absent), maxHostsPerAttempt)] {
-		p.runInBackground(func(m *memberlist.Memberlist) { _, _ = m.Join([]string{at.String()}) }) // Members shows the result
+		p.runInBackground(func(m *memberlist.Memberlist) { _, _ = m.Join([]string{at.String()}) }) // a successful join shows up in Members
 	}
 }
 

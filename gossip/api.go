@@ -103,9 +103,9 @@ func (p *Pool) JoinState() (joined bool, err error) {
 	return false, p.joinErr
 }
 
-// Unmet returns the addresses of the seeds or saved hosts, as long as this host has joined no other host since it
-// started. During that time Members is incomplete, and before Run it is empty. Changed signals when to call Unmet
-// again.
+// Unmet returns the addresses that this host is still trying to join: its seeds, or the hosts saved in an earlier run. It
+// returns nil once this host has met another host since its start. Until then Members is incomplete, and before Run Members
+// is empty. Changed signals when to call Unmet again.
 func (p *Pool) Unmet() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,8 +125,9 @@ func (p *Pool) Conflict() error {
 	return nil
 }
 
-// Listed returns the member list from the last state exchange that this host refused. After a name conflict it includes
-// the other holder of the name, and the caller can ask these hosts about the conflict. None of them is in Members.
+// Listed returns the member list from the last state exchange that this host refused. After a name conflict the list
+// includes the other host with this name, and the caller can ask the listed hosts about the conflict. None of them is in
+// Members.
 func (p *Pool) Listed() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -153,7 +154,7 @@ func (p *Pool) SetTags(tags map[string]string) error {
 
 	s := p.runningSerf()
 	if same || s == nil {
-		return nil // Run starts with them
+		return nil // nothing changed, or Run will start serf with the new tags
 	}
 	p.publishTags(s)
 	return nil
@@ -175,7 +176,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 
 	err := p.peers.remove()
 	if conflict != nil {
-		// The others would apply the leave to the other host of this name.
+		// The leave is not announced, because the mesh would apply it to the other host with this name.
 		p.cfg.Logger.Warn("leaving without notifying the mesh: another host uses this name", "err", conflict)
 	}
 	if !announce {
@@ -225,7 +226,7 @@ func (p *Pool) isAlone() bool {
 	return true
 }
 
-func (p *Pool) setJoined(err error) {
+func (p *Pool) recordJoinResult(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.joinErr = err
@@ -252,7 +253,7 @@ func (p *Pool) recordRefusedMembers(hosts []*serf.Member) {
 	for _, h := range hosts {
 		all = append(all, *h)
 	}
-	listed, _ := reconcile(nil, all, time.Now())
+	listed, _ := reconcileMembers(nil, all, time.Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.listed = listed

@@ -15,16 +15,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// DefaultPort is where hosts gossip, and the port of a seed that names none.
+// DefaultPort is the default gossip port. It is also used for a seed address without a port.
 const DefaultPort = 7946
 
-// meshTag carries the mesh id in every host's tags. It repeats the packet label, so that a
-// host of another mesh is also refused by its own tags.
+// meshTag is the key of the tag that carries a host's mesh id. memberlist's packet label holds the same id; the tag is a
+// second check that refuses hosts of another mesh.
 const meshTag = "mesh"
 
-// Config configures a Pool. Name, MeshID and one of Key and Keyring have no default.
+// Config configures a Pool. Name, MeshID, and either Key or Keyring are required.
 type Config struct {
-	Name   string // of this host, unique in the mesh
+	Name   string // name of this host, unique in the mesh
 	MeshID string // hosts of another mesh are ignored, even with the same key
 
 	Bind      string // address to listen on, TCP and UDP; empty: 0.0.0.0
@@ -32,11 +32,11 @@ type Config struct {
 	Advertise string // IP or IP:PORT at which others reach this host; empty: detected
 
 	Key     []byte            // 16, 24 or 32 bytes; a mesh never gossips in clear text
-	Keyring *Keyring          // in place of Key, for keys that change
+	Keyring *Keyring          // alternative to Key that allows key rotation while the pool runs
 	Tags    map[string]string // at most 512 bytes together; "mesh" is reserved
 
 	Dir   string   // directory for the addresses of known hosts; empty: they are not saved
-	Seeds []string // HOST or HOST:PORT of hosts to join by
+	Seeds []string // hosts to contact in order to join the mesh, as HOST or HOST:PORT
 	// Invitations delivers the addresses of members that the caller has learned of outside of gossip. The pool joins
 	// each one that it does not see alive. It may be nil.
 	Invitations <-chan netip.AddrPort
@@ -54,11 +54,11 @@ type Config struct {
 // five learn of a failure in 4.5 s, or 7 s at the 99th percentile.
 type Timing struct {
 	ProbeInterval     time.Duration // one other host is probed this often; default 750 ms
-	ProbeTimeout      time.Duration // for a direct answer; default 500 ms
-	GossipInterval    time.Duration // default half of ProbeInterval
-	PushPullInterval  time.Duration // whole state with one random host; default 10 s
-	ReconnectInterval time.Duration // one failed host is tried this often; default 10 s
-	JoinRetryMax      time.Duration // upper end of the jittered wait; default 10 s
+	ProbeTimeout      time.Duration // timeout for the answer to a direct probe; default 500 ms
+	GossipInterval    time.Duration // time between two sends of queued broadcasts; default half of ProbeInterval
+	PushPullInterval  time.Duration // time between full state exchanges with a random host; default 10 s
+	ReconnectInterval time.Duration // time between attempts to reconnect to a failed host; default 10 s
+	JoinRetryMax      time.Duration // longest random delay between two join attempts; default 10 s
 }
 
 var (

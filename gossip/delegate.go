@@ -32,7 +32,7 @@ type delegate struct {
 	table *vitalsTable
 	log   *slog.Logger
 
-	emptyPacketSpace atomic.Int64 // the free space of an empty packet: the highest limit seen
+	emptyPacketSpace atomic.Int64 // capacity of an empty packet: the highest limit passed to GetBroadcasts
 	panicked         atomic.Bool
 }
 
@@ -137,7 +137,7 @@ func (d *delegate) mergeState(b []byte, join bool) {
 		d.serf.MergeRemoteState(b[header:header+size], join)
 	}
 
-	rest, ok := d.table.notes.readAll(b[header+size:])
+	rest, ok := d.table.notes.decodeAndDeliverNotes(b[header+size:])
 	if !ok {
 		d.log.Debug("notes of another host not understood", "bytes", len(b))
 		return
@@ -154,7 +154,7 @@ type pingDelegate struct {
 }
 
 func (p pingDelegate) AckPayload() []byte {
-	return p.table.appendOwn(appendBatchHeader(nil), time.Now())
+	return p.table.appendOwnRecord(appendBatchHeader(nil), time.Now())
 }
 
 func (p pingDelegate) NotifyPingComplete(n *memberlist.Node, took time.Duration, payload []byte) {

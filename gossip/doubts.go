@@ -6,16 +6,16 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// failureGraceStep is how much longer a member's failure must last to be believed, for each step by which Config.Slowdown
-// exceeds 1.
+// failureGraceStep is how long a host that lacks CPU time waits before it accepts that a member has failed. The wait is
+// multiplied by Config.Slowdown minus 1.
 const failureGraceStep = 5 * time.Second
 
 // unconfirmedFailures maps each host whose failure is not yet believed to the time when serf declared it failed. A host
 // that lacks CPU time misses answers and refutations, so it believes a new failure only if the failure lasts.
 type unconfirmedFailures map[string]time.Time
 
-// maskRecentFailures marks as alive again those of members that have been failed for less than grace. It returns the
-// failures that are still unconfirmed.
+// maskRecentFailures sets the status of members that failed less than grace ago back to alive. It returns those failures,
+// which are still unconfirmed.
 func (d unconfirmedFailures) maskRecentFailures(before []Member, members []serf.Member, grace time.Duration, at time.Time) unconfirmedFailures {
 	var remaining unconfirmedFailures
 	for i, m := range members {

@@ -14,9 +14,9 @@ import (
 const (
 	firstRetryDelay    = 500 * time.Millisecond
 	resolveTimeout     = 5 * time.Second
-	maxHostsPerAttempt = 8 // hosts asked in one attempt, until one answers
+	maxHostsPerAttempt = 8 // maximum number of hosts that one join attempt contacts
 	resyncAfter        = time.Second
-	seedRetry          = 30 * time.Second // a seed that is not a member is retried after one to two times this
+	seedRetry          = 30 * time.Second // delay before retrying a seed that is not a member; jitter may double it
 	// After a change of address, seeds are retried at this shorter interval, fastSeedRetries times. If all hosts change
 	// their addresses at once, some find each other and miss the rest.
 	fastSeedRetry   = 3 * time.Second
@@ -27,9 +27,9 @@ const (
 // hosts for ever. Once joined, it periodically contacts a seed that is not a member, so that two separate parts of a
 // mesh merge. Serf itself retries failed hosts.
 //
-// When a host of a small mesh fails, the loop exchanges state with other members. This host may have missed a leave
-// message, or serf may have dropped it as outdated because an exchange overtook it (hashicorp/serf#663). In a large
-// mesh, or when short of CPU time, the host waits for the regular exchange instead.
+// When a host of a small mesh fails, the loop exchanges state with other members, because the host may in fact have left.
+// This host may have missed the leave message, or serf may have dropped it as outdated because an exchange overtook it
+// (hashicorp/serf#663). In a large mesh, or when short of CPU time, this host waits for the regular exchange instead.
 func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 	fastRetries := 0 // remaining retries at the short interval
 	if len(p.formerAddrs()) > 0 && len(known) > 0 {
@@ -42,10 +42,10 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		if p.isAlone() {
 			if !p.join(ctx, p.joinCandidates(ctx, known)) {
 				attempt++
-				awaitInvitation(ctx, p, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
+				sleepUntilInvited(ctx, p, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
 				continue
 			}
-			p.resync(ctx)
+			p.resyncWithMembers(ctx)
 		}
 
 		// This host is in the mesh. Wait until the next seed is due, and resync after each failure of a member.
@@ -56,10 +56,10 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 			after, fastRetries = fastSeedRetry, fastRetries-1
 		}
 		timer := time.NewTimer(after + rand.N(after))
-		why := p.waitJoined(ctx, timer.C)
+		why := p.waitWhileInMesh(ctx, timer.C)
 		for why == hostFailed {
-			p.resync(ctx)
-			why = p.waitJoined(ctx, timer.C)
+			p.resyncWithMembers(ctx)
+			why = p.waitWhileInMesh(ctx, timer.C)
 		}
 		timer.Stop()
 		if why != timeIsUp {
@@ -77,31 +77,31 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 	}
 }
 
-// awaitInvitation waits for d. If an address arrives on Config.Invitations first, it joins that member.
-func awaitInvitation(ctx context.Context, p *Pool, d time.Duration) {
+// sleepUntilInvited waits for d. If an address arrives on Config.Invitations first, it joins that member.
+func sleepUntilInvited(ctx context.Context, p *Pool, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	case at := <-p.cfg.Invitations:
-		followInvitation(ctx, p, at)
+		joinInvitingMember(ctx, p, at)
 	}
 }
 
-// followInvitation joins a member from Config.Invitations, unless that member is already alive. Invitations also matter
+// joinInvitingMember joins a member from Config.Invitations, unless that member is already alive. Invitations also matter
 // to a host that is not alone: hosts that return together with a retired key find only each other.
-func followInvitation(ctx context.Context, p *Pool, at netip.AddrPort) {
+func joinInvitingMember(ctx context.Context, p *Pool, at netip.AddrPort) {
 	if !slices.ContainsFunc(p.Members(), func(m Member) bool {
 		return m.Status == StatusAlive && m.Addr == at.Addr().String() && m.Port == int(at.Port())
 	}) && p.join(ctx, []netip.AddrPort{at}) {
-		p.resync(ctx)
+		p.resyncWithMembers(ctx)
 	}
 }
 
-// resync exchanges state with two more members, after a short delay. Gossip repeats an
+// resyncWithMembers exchanges state with two more members, after a short delay. Gossip repeats an
 // update only a few times and can miss a host. Hosts that join together would otherwise
 // not know each other until the next regular exchange. The delay grows with the mesh, as does
 // the time that many joins take.
-func (p *Pool) resync(ctx context.Context) {
+func (p *Pool) resyncWithMembers(ctx context.Context) {
 	for range 2 {
 		after := resyncAfter * time.Duration((1+p.Size()/(3*SmallMesh))*p.cfg.Slowdown())
 		sleep.For(ctx, after+rand.N(after))
@@ -122,17 +122,17 @@ func (p *Pool) exchangeState(ctx context.Context, n int) {
 	}
 }
 
-// wakeReason is the reason why waitJoined returned.
-type wakeReason int
+// joinLoopWakeReason is the reason why waitWhileInMesh returned.
+type joinLoopWakeReason int
 
 const (
-	timeIsUp   wakeReason = iota
-	leftAlone             // this host is alone, or ctx has ended
-	hostFailed            // a member has failed since the last wait began
+	timeIsUp   joinLoopWakeReason = iota
+	leftAlone                     // this host is alone, or ctx has ended
+	hostFailed                    // a member has failed since the last wait began
 )
 
-// waitJoined waits until this host is alone, until a member fails, or for timer.
-func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReason {
+// waitWhileInMesh waits until this host is alone, until a member fails, or for timer.
+func (p *Pool) waitWhileInMesh(ctx context.Context, timer <-chan time.Time) joinLoopWakeReason {
 	for {
 		changed := p.Changed()
 		if p.isAlone() {
@@ -147,7 +147,7 @@ func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReaso
 		case <-timer:
 			return timeIsUp
 		case at := <-p.cfg.Invitations:
-			followInvitation(ctx, p, at)
+			joinInvitingMember(ctx, p, at)
 		case <-changed:
 		}
 	}
@@ -155,7 +155,7 @@ func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReaso
 
 // failureTracker detects members that have failed since its last call.
 type failureTracker struct {
-	latest time.Time // of the newest failure seen
+	latest time.Time // time of the newest member failure seen so far
 }
 
 // newlyFailed reports whether a member has failed since the last call.
@@ -196,22 +196,22 @@ func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
 		}
 		var err error
 		if p.Size() > SmallMesh && !first {
-			_, err = s.Memberlist().Join([]string{h.String()}) // serf would announce this host to all once more
+			_, err = s.Memberlist().Join([]string{h.String()}) // bypass serf's Join, which would announce this host to all again
 		} else {
 			_, err = s.Join([]string{h.String()}, true)
 		}
 
 		p.refreshMembers()
 		if err == nil && !p.isAlone() {
-			p.table.rebroadcastOwn()
-			p.setJoined(nil)
+			p.table.rebroadcastOwnVitals()
+			p.recordJoinResult(nil)
 			return true
 		}
 		problems = append(problems, err)
 	}
 
 	if err := condenseJoinError(errors.Join(problems...)); err != nil && ctx.Err() == nil {
-		p.setJoined(err)
+		p.recordJoinResult(err)
 		p.cfg.Logger.Info("not joined yet", "err", err)
 	}
 	return false
@@ -224,7 +224,7 @@ func (p *Pool) joinCandidates(ctx context.Context, known []netip.AddrPort) []net
 	for _, s := range p.cfg.Seeds {
 		addrs, err := p.lookup.resolve(ctx, s)
 		if err != nil {
-			p.setJoined(condenseJoinError(err))
+			p.recordJoinResult(condenseJoinError(err))
 			p.cfg.Logger.Info("seed not found", "seed", s, "err", err)
 		}
 		all = append(all, addrs...)

@@ -13,7 +13,7 @@ import (
 // Keyring holds the encryption keys of a Pool, which may change while the pool runs. The keys are neither written to
 // disk nor sent by serf. A Keyring is safe for concurrent use.
 type Keyring struct {
-	mu   sync.Mutex // orders Set
+	mu   sync.Mutex // serializes calls of Set
 	ring *memberlist.Keyring
 }
 

@@ -25,9 +25,9 @@ type Member struct {
 	Name   string
 	Addr   string // IP address
 	Port   int
-	Tags   map[string]string // with the mesh id; shared with serf and between callers: not to be changed
+	Tags   map[string]string // includes the mesh id; read-only, because serf and all callers share the map
 	Status Status
-	Since  time.Time // when this host, on its own clock, saw the status begin
+	Since  time.Time // when this host first saw the current status, by its own clock
 }
 
 func statusOf(s serf.MemberStatus) Status {
@@ -49,10 +49,10 @@ func Find(members []Member, name string) (Member, bool) {
 	return members[i], true
 }
 
-// reconcile converts serf's member list into the pool's, sorted by name. It keeps Since from before for each host whose
+// reconcileMembers converts serf's member list into the pool's, sorted by name. It keeps Since from before for each host whose
 // status is unchanged, and reports whether anything differs from before. It is pure, and its result is right however
 // many events were missed.
-func reconcile(before []Member, now []serf.Member, at time.Time) (after []Member, changed bool) {
+func reconcileMembers(before []Member, now []serf.Member, at time.Time) (after []Member, changed bool) {
 	places := make(map[string]int, len(before))
 	for i, m := range before {
 		places[m.Name] = i
@@ -76,7 +76,7 @@ func reconcile(before []Member, now []serf.Member, at time.Time) (after []Member
 	}
 
 	after = slices.DeleteFunc(after, func(m Member) bool { return m.Name == "" })
-	slices.SortFunc(after, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }) // fast: most are in place
+	slices.SortFunc(after, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }) // cheap, because the list is almost sorted
 	return slices.Clip(after), changed
 }
 

@@ -79,7 +79,7 @@ func (p *Pool) reopenTransport(ip string) (err error) {
 	}
 
 	p.mu.Lock()
-	p.members = slices.Clone(p.members) // shared with callers
+	p.members = slices.Clone(p.members) // copy before the change, because callers share the old slice
 	clear(p.tagged)
 	for i, m := range p.members {
 		if m.Name == p.cfg.Name {
@@ -91,12 +91,12 @@ func (p *Pool) reopenTransport(ip string) (err error) {
 	return nil
 }
 
-// giveUpName announces that this host has left its address on purpose. Other hosts then accept its name from a new
+// releaseNameForNewAddr announces that this host has left its address on purpose. Other hosts then accept its name from a new
 // address at once, instead of after it has been dead for a while. This is not a serf leave, which would take the host
-// out of the mesh. If the host has left the mesh, giveUpName does nothing and returns false.
-func (p *Pool) giveUpName(s *serf.Serf) bool {
+// out of the mesh. If the host has left the mesh, releaseNameForNewAddr does nothing and returns false.
+func (p *Pool) releaseNameForNewAddr(s *serf.Serf) bool {
 	alone := p.isAlone()
-	p.refreshMu.Lock() // a refresh that is under way ends first
+	p.refreshMu.Lock() // waits for a running refreshMembers to finish
 	p.mu.Lock()
 	left := p.left
 	p.membersFrozen = !left && !alone
@@ -147,7 +147,7 @@ func (p *Pool) membersAreFrozen() bool {
 func (p *Pool) rejoin(ctx context.Context, known []netip.AddrPort) {
 	ctx, cancel := context.WithTimeout(ctx, rejoinTimeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, p.unfreezeMembers) // a join may take longer
+	stop := context.AfterFunc(ctx, p.unfreezeMembers) // unfreeze at the timeout, even if a join is still running
 	for !p.join(ctx, p.joinCandidates(ctx, known)) && sleep.For(ctx, rejoinInterval) {
 	}
 	if stop() {

@@ -10,7 +10,8 @@ import (
 const (
 	// maxDialTimeout bounds how long a join or a probe waits for a host that never answers.
 	maxDialTimeout = 3 * time.Second
-	// extraTimeoutPerSlowdown is the extra time that a stream gets for each step by which Config.Slowdown exceeds 1.
+	// extraTimeoutPerSlowdown extends the timeouts of a TCP stream while this host lacks CPU time. It is multiplied by
+	// Config.Slowdown minus 1.
 	extraTimeoutPerSlowdown = 2 * time.Second
 	// In a large mesh, a stream gets at least largeMeshDialTimeout to connect, and largeMeshExtraTimeout more for its
 	// answer.
@@ -21,9 +22,9 @@ const (
 // DialAddressTimeout opens a stream, with later deadlines if this host lacks CPU time or the mesh is large.
 //
 // memberlist's timeouts are fixed, but it suspects a host only after a last probe over TCP has failed. Longer deadlines
-// therefore keep a host that lacks CPU time from raising false suspicions, whose gossip and refutations would load the
-// mesh further. In a large mesh each suspicion costs thousands of packets. So there every host waits longer for a host
-// whose kernel has accepted the connection, which is late but not lost.
+// therefore keep a host that lacks CPU time from raising false suspicions, whose gossip and refutations would load the mesh
+// further. In a large mesh each suspicion costs thousands of packets, so every host waits longer for an answer once it is
+// connected: a host whose kernel accepts connections is slow, but not lost.
 func (s *hookedTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	extra := time.Duration(s.slowdown()-1) * extraTimeoutPerSlowdown
 	if timeout = min(timeout, maxDialTimeout); extra > 0 {

@@ -19,7 +19,7 @@ const maxPeers = 64
 // peerFile saves the addresses of other hosts, so that a restarted host finds its mesh again even if all seeds are
 // gone. The saved addresses never expire.
 type peerFile struct {
-	path string // empty: nothing is kept
+	path string // path of the file; if empty, no addresses are saved
 
 	mu      sync.Mutex // held during file I/O
 	removed bool       // the file was removed, and is not written again

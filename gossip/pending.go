@@ -36,19 +36,19 @@ const (
 	// Callers only need to know whether there are few or many.
 	maxPendingNames = 1024
 	MaxPendingHosts = 16
-	// relayAfter is how much newer an announcement must be than the known one to be relayed. A smaller difference
-	// results from rounding when the same announcement comes back.
+	// relayAfter is the minimum time by which an announcement must be newer than the recorded one for this host to relay it.
+	// Ages are rounded on the wire, so an announcement that comes back through another host can look slightly newer.
 	relayAfter = 2 * time.Second
 )
 
 // pendingActions holds the actions that other hosts have announced. No other lock is taken while its lock is held.
 type pendingActions struct {
 	mu        sync.Mutex
-	announced map[uint64]map[uint64]time.Time // by name and host: time of the last announcement
+	announced map[uint64]map[uint64]time.Time // time of the last announcement, by hash of the action's name and of the host
 	queue     *broadcastQueue
 }
 
-// pendingAction is one name and when it was announced, on this host's clock.
+// pendingAction is the hash of an action's name and the time of its announcement, by this host's clock.
 type pendingAction struct {
 	name uint64
 	at   time.Time

@@ -2,8 +2,9 @@ package gossip
 
 import "time"
 
-// A phase is a small number that a host announces for a name, and that replaces the host's earlier phase for that name.
-// It travels as a pending action with the phase in the lowest bits of the hash, so that hosts of all releases relay it.
+// A phase is a small number that a host announces for a named action. It replaces the phase that the host announced earlier
+// for that name. A phase is sent in a pending-action message, in the lowest bits of the name's hash, so that hosts of all
+// releases relay it.
 
 // phaseCount is the number of phases that a name can have.
 const phaseCount = 8
@@ -12,10 +13,11 @@ const phaseCount = 8
 type HostPhase struct {
 	Host   string
 	Phase  uint8
-	Before bool // the host comes before this one, in the order of Queue
+	Before bool // the host's turn comes before this host's, in the order that Pool.Queue uses
 }
 
-// phaseHash returns the hash of a name in a phase. The prefix keeps it apart from the plain name.
+// phaseHash returns the hash of name with phase in its lowest bits. The "#" prefix avoids a collision with a pending action
+// of the same name.
 func phaseHash(name string, phase uint8) uint64 {
 	return hostHash("#"+name)&^(phaseCount-1) | uint64(phase%phaseCount)
 }
@@ -25,8 +27,8 @@ func (p *Pool) AnnouncePhase(name string, phase uint8) {
 	p.table.pending.queue.QueueBroadcast(&pendingBroadcast{p.table.self, []pendingAction{{phaseHash(name, phase), time.Now()}}})
 }
 
-// Phases returns the phases that other hosts have announced for a name within the given time. For
-// each phase it knows the first MaxPendingHosts hosts.
+// Phases returns the phases that other hosts have announced for a name within the given time. It returns at most
+// MaxPendingHosts hosts for each phase.
 func (p *Pool) Phases(name string, within time.Duration) (list []HostPhase) {
 	byHost := p.table.pending.phasesByHost(phaseHash(name, 0), time.Now().Add(-within))
 	if len(byHost) == 0 {

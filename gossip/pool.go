@@ -36,7 +36,7 @@ const (
 
 // Pool is this host's membership in the mesh. Its methods can be called from any
 // goroutine, before, during and after Run, and none of them waits on the network except
-// Leave, Remove and SetTags.
+// Answers, Seek, Leave, Remove and SetTags.
 type Pool struct {
 	cfg           Config
 	transport     memberlist.NodeAwareTransport // replaced only by Run, when the address changes
@@ -46,29 +46,29 @@ type Pool struct {
 	table         *vitalsTable
 	roundTrips    roundTripTable
 	peers         peerFile
-	refreshNeeded chan struct{}  // capacity 1: serf's view may differ from ours
+	refreshNeeded chan struct{}  // capacity 1: signals that members may differ from serf's member list
 	saveNeeded    chan struct{}  // capacity 1: the saved peers may be out of date
 	failures      failureTracker // used only by joinLoop
 
 	leaving         sync.WaitGroup
-	backgroundCalls sync.WaitGroup      // port checks in progress
-	tagsTurn        chan struct{}       // capacity 1: serializes SetTags; a mutex held over the network would stop virtual time
-	refreshMu       sync.Mutex          // orders refresh; held while serf is read
+	backgroundCalls sync.WaitGroup      // goroutines started by runInBackground: port probes and joins
+	tagsTurn        chan struct{}       // semaphore for SetTags; a mutex held across network I/O would stall tests' virtual time
+	refreshMu       sync.Mutex          // serializes refreshMembers; held while serf's member list is read
 	unconfirmed     unconfirmedFailures // guarded by refreshMu
 
 	mu            sync.Mutex // guards the fields below; never held during a call
 	self          netip.AddrPort
-	former        []netip.AddrPort // where others reached this host before
+	former        []netip.AddrPort // addresses that this host advertised earlier
 	previousPeers []netip.AddrPort // the other hosts' addresses before the last start or move
 	membersFrozen bool             // the member list is frozen during a change of address; see Move
 	serf          *serf.Serf       // nil unless Run is running
 	tags          map[string]string
-	members       []Member            // replaced, never changed
-	tagged        map[string][]Member // caches Tagged
+	members       []Member            // shared with callers, so it is replaced and never modified in place
+	tagged        map[string][]Member // cached results of Tagged, by tag
 	changed       chan struct{}
 	left          bool
 	joining       bool     // an attempt to join is under way
-	unmet         []string // where others should be; nil once this host has joined them
+	unmet         []string // addresses of the seeds or saved hosts; nil after a successful join
 	joinErr       error
 	conflicts     conflictTracker
 	listed        []Member // the member list of the last refused exchange
@@ -144,12 +144,12 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 
 	p.mu.Lock()
 	p.serf, p.previousPeers = s, known
-	if p.unmet = p.cfg.Seeds; known != nil { // they were joined before
+	if p.unmet = p.cfg.Seeds; known != nil { // hosts known from an earlier join take the place of the seeds
 		p.unmet = addrStrings(known)
 	}
 	p.mu.Unlock()
 	p.refreshMembers()
-	p.catchUpTags(s)
+	p.publishMissedTags(s)
 
 	drainCtx, stopDrain := context.WithCancel(context.Background())
 	var work, drain sync.WaitGroup
@@ -164,7 +164,7 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 	p.serf = nil
 	p.mu.Unlock()
 	p.leaving.Wait()   // serf panics if it is shut down during a leave
-	err = s.Shutdown() // ends a join under way, so it comes before the wait
+	err = s.Shutdown() // aborts a running join, so it must come before work.Wait
 	work.Wait()
 	p.backgroundCalls.Wait()
 	stopDrain() // last, because serf may send events until here
@@ -185,16 +185,16 @@ func (p *Pool) awaitStopOrMove(ctx context.Context, s *serf.Serf) (to string, er
 		case <-s.ShutdownCh():
 			return "", errors.New("serf ended by itself")
 		case to := <-p.moveTo:
-			if p.giveUpName(s) {
+			if p.releaseNameForNewAddr(s) {
 				return to, nil
 			}
 		}
 	}
 }
 
-// catchUpTags gives serf the tags that were set while it was being created. They would
+// publishMissedTags gives serf the tags that were set while it was being created. They would
 // otherwise be lost.
-func (p *Pool) catchUpTags(s *serf.Serf) {
+func (p *Pool) publishMissedTags(s *serf.Serf) {
 	p.tagsTurn <- struct{}{}
 	defer func() { <-p.tagsTurn }()
 	p.publishTags(s)
@@ -204,7 +204,7 @@ func (p *Pool) catchUpTags(s *serf.Serf) {
 // refutation overtakes it, as after a restart, so publishTags checks the result and retries.
 func (p *Pool) publishTags(s *serf.Serf) {
 	const tries = 5
-	tags := p.fullTags()
+	tags := p.tagsWithMeshID()
 	for i := 0; i < tries && s.State() == serf.SerfAlive && !maps.Equal(s.LocalMember().Tags, tags); i++ {
 		if err := s.SetTags(tags); err != nil {
 			p.cfg.Logger.Debug("tags are slow to spread", "err", err)
@@ -218,7 +218,8 @@ func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.
 	mc := p.cfg.memberlistConfig()
 	transport := &hookedTransport{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown, hosts: p.Size}
 
-	// memberlist calls one of two hooks on the goroutine of each probe. A host that lacks CPU time pauses there.
+	// Each probe calls one of two hooks on its own goroutine: NotifyPingComplete or DisableTcpPingsForNode. A host that
+	// lacks CPU time sleeps in both, and so probes less often.
 	delayProbe := func() {
 		if slowdown := p.cfg.Slowdown(); slowdown > 1 {
 			sleep.For(ctx, time.Duration(slowdown)*mc.ProbeInterval)
@@ -233,17 +234,17 @@ func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.
 
 	sc := serf.DefaultConfig()
 	sc.NodeName = p.cfg.Name
-	sc.Tags = p.fullTags()
+	sc.Tags = p.tagsWithMeshID()
 	sc.EventCh = events
 	sc.MemberlistConfig = mc
 	sc.LogOutput, sc.Logger = nil, mc.Logger
-	sc.EnableNameConflictResolution = false // it would shut down the loser, even one that runs copies
+	sc.EnableNameConflictResolution = false // serf would shut down the host that loses, even if it runs copies
 	sc.DisableCoordinates = true
 	sc.ValidateNodeNames = true
 	sc.ReconnectInterval = p.cfg.Timing.ReconnectInterval
 	sc.BroadcastTimeout = 2 * time.Second
 	sc.MinQueueDepth = 4096
-	sc.EventBuffer, sc.QueryBuffer = 16, 16 // unused, yet shipped in every exchange
+	sc.EventBuffer, sc.QueryBuffer = 16, 16 // kept small: the buffers are unused, but sent in every state exchange
 	sc.Merge = &admission{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(), formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers}
 
 	// Serf's snapshot file is not used. peerFile finds the mesh again, the first exchange updates serf's clock, and the
@@ -274,7 +275,7 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	// even if few hosts are left to confirm it.
 	mc.RetransmitMult = urgentMult
 	mc.SuspicionMaxTimeoutMult = 3
-	mc.DeadNodeReclaimTime = 10 * time.Second // then a dead host may return elsewhere
+	mc.DeadNodeReclaimTime = 10 * time.Second // after this, a dead host's name may be used at a new address
 	mc.HandoffQueueDepth = 4096
 	mc.UDPBufferSize = maxPacketPayload
 	mc.EnableCompression = false // costs 80 kB of garbage a packet and adds no capacity
@@ -365,7 +366,7 @@ func (p *Pool) refreshMembers() (unconfirmed bool) {
 
 	seen, now := s.Members(), time.Now()
 	p.unconfirmed = p.unconfirmed.maskRecentFailures(before, seen, time.Duration(p.cfg.Slowdown()-1)*failureGraceStep, now)
-	after, changed := reconcile(before, seen, now)
+	after, changed := reconcileMembers(before, seen, now)
 	if !changed {
 		return len(p.unconfirmed) > 0
 	}
@@ -404,7 +405,7 @@ func (p *Pool) runningSerf() *serf.Serf {
 	return p.serf
 }
 
-func (p *Pool) fullTags() map[string]string {
+func (p *Pool) tagsWithMeshID() map[string]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	tags := map[string]string{meshTag: p.cfg.MeshID}

@@ -36,9 +36,9 @@ type entry struct {
 	created time.Time
 }
 
-// compareEntries is a total order of the entries for one host. The newer record is greater. Of two copies of one
-// record, the one with the higher age is greater. Different content under one (epoch, seq), which only a forgery or two
-// hosts of one name can produce, still has the same winner everywhere.
+// compareEntries defines a total order of the vitals entries of one host. The newer record is greater. Of two entries with
+// the same record, the one with the higher age is greater. Records with the same epoch and seq are ordered by content, so
+// that all hosts pick the same one; only a forgery or two hosts with one name can produce such records.
 func compareEntries(a, b entry) int {
 	if c := cmp.Compare(a.epoch, b.epoch); c != 0 {
 		return c

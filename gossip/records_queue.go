@@ -16,12 +16,12 @@ type recordQueue struct {
 
 	mu     sync.Mutex
 	byHost map[uint64]*queuedRecord
-	bySent [][]*queuedRecord // by how often they were sent
+	bySent [][]*queuedRecord // queued records, indexed by how many times they have been sent
 }
 
 type queuedRecord struct {
 	entry
-	sent, at int // its position: bySent[sent][at]
+	sent, at int // the record's position in the queue: bySent[sent][at]
 }
 
 func newRecordQueue(hosts func() int, repeat int) *recordQueue {

@@ -9,7 +9,7 @@ import (
 // turn, one per ProbeInterval. The type is safe for concurrent use, and takes no other lock while it holds its own.
 type roundTripTable struct {
 	mu   sync.Mutex
-	last map[string]roundTrip // by host
+	last map[string]roundTrip // the latest round trip, by host name
 }
 
 type roundTrip struct {

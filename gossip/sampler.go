@@ -70,15 +70,15 @@ func (s *Sampler) pressure() float64 {
 		if err != nil {
 			continue
 		}
-		if v, ok := parseSomeAvg10(b); ok {
+		if v, ok := parsePressureAvg10(b); ok {
 			worst = max(worst, v)
 		}
 	}
 	return worst
 }
 
-// parseSomeAvg10 parses "some avg10=1.23" in a pressure file, and returns the percentage as a fraction.
-func parseSomeAvg10(b []byte) (float64, bool) {
+// parsePressureAvg10 parses "some avg10=1.23" in a pressure file, and returns the percentage as a fraction.
+func parsePressureAvg10(b []byte) (float64, bool) {
 	for sc := bufio.NewScanner(bytes.NewReader(b)); sc.Scan(); {
 		fields := bytes.Fields(sc.Bytes())
 		if len(fields) < 2 || string(fields[0]) != "some" {

@@ -59,7 +59,7 @@ func TestSamplerPressure(t *testing.T) {
 		t.Errorf("the worst: %v", got)
 	}
 	for _, text := range []string{"", "some", "some avg10=", "some avg10=x", "some avg10=-1", "some avg10=101", "some avg10=NaN", "full avg10=1", "some avg60=1"} {
-		if v, ok := parseSomeAvg10([]byte(text)); ok {
+		if v, ok := parsePressureAvg10([]byte(text)); ok {
 			t.Errorf("%q gives %v", text, v)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Notes are a few small messages that every host must receive, such as a freeze. The caller interprets and verifies
-// them. A host relays a note only after its caller has adopted the note with Share.
+// Notes are a few small messages that every host must receive, such as a freeze of automatic actions. The pool's user
+// interprets and verifies them. A host relays a note only after that user has passed the note to Share.
 
 const (
 	// MaxNote is the maximum size of one note in bytes, so that a note fits into a packet together with other messages.
@@ -77,9 +77,9 @@ func (n *noteStore) appendAll(b []byte) []byte {
 	return append(b, all...)
 }
 
-// readAll delivers the notes at the beginning of b to the callback, and returns the remaining bytes. ok is false if b
+// decodeAndDeliverNotes delivers the notes at the beginning of b to the callback, and returns the remaining bytes. ok is false if b
 // is truncated. The input is untrusted, so every length is checked.
-func (n *noteStore) readAll(b []byte) (rest []byte, ok bool) {
+func (n *noteStore) decodeAndDeliverNotes(b []byte) (rest []byte, ok bool) {
 	if len(b) < 4 {
 		return nil, false
 	}

@@ -76,14 +76,14 @@ func TestNotesAreBounded(t *testing.T) {
 	tb.notes.onNote = func([]byte) { heard++ }
 	tb.notes.deliver(make([]byte, MaxNote+1))
 	for _, b := range [][]byte{nil, {0, 0}, {0, 0, 0, 9, 1}, {0xff, 0xff, 0xff, 0xff, 1}, {0, 0, 0, 3, 0, 9, 1}, {0, 0, 0, 1, 7}} {
-		if _, ok := tb.notes.readAll(b); ok {
+		if _, ok := tb.notes.decodeAndDeliverNotes(b); ok {
 			t.Errorf("%v was understood", b)
 		}
 	}
 	if heard != 0 {
 		t.Errorf("%d notes were heard of none", heard)
 	}
-	rest, ok := tb.notes.readAll([]byte{0, 0, 0, 4, 0, 2, 'h', 'i', 'x'})
+	rest, ok := tb.notes.decodeAndDeliverNotes([]byte{0, 0, 0, 4, 0, 2, 'h', 'i', 'x'})
 	if !ok || heard != 1 || string(rest) != "x" {
 		t.Errorf("ok %v, heard %d, rest %q", ok, heard, rest)
 	}

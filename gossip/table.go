@@ -17,9 +17,9 @@ const (
 	// host in a mesh of five until the next exchange; with 6, none of 600 did. Routine refreshes of vitals use 4,
 	// because another refresh soon follows.
 	urgentMult, routineMult = 6, 4
-	// probedByAll is the largest mesh in which probe answers alone keep all vitals fresh. Each host probes every other
-	// within two rounds of 750 ms per host, that is 9 s, and gets its vitals in the answer. A record published 5 s
-	// before that is still fresh.
+	// probedByAll is the largest mesh size at which the answers to probes alone keep all vitals fresh. At 750 ms per probe,
+	// a host probes each of the 6 others at least once in two passes, or 9 s, and gets its vitals in the answer. Even a
+	// record that was 5 s old when it arrived stays fresh until then.
 	probedByAll = 7
 	// SmallMesh is the largest mesh in which a host does extra work for each host that joins or
 	// fails. In a larger one that work would grow with the square of the size.
@@ -30,15 +30,15 @@ const (
 // goroutine. It calls nothing while it holds its lock; the queues have their own locks and are used afterwards.
 type vitalsTable struct {
 	self  uint64
-	hosts atomic.Int64 // in the mesh; sets how often a message is repeated
+	hosts atomic.Int64 // number of hosts in the mesh; determines how often a message is retransmitted
 	// onStateChange is called, without the lock, when the state bits of a host change.
 	onStateChange func()
 
 	mu        sync.Mutex
 	entries   map[uint64]entry
 	own       record // this host's last published record
-	published bool   // own has been published
-	sampled   entry  // this host's newest gauges, which in a large mesh are newer than own
+	published bool   // this host has published its vitals at least once
+	sampled   entry  // this host's latest sample; in a large mesh it may not be published yet
 
 	urgent, routine *recordQueue
 	notes           noteStore
@@ -69,7 +69,7 @@ func (t *vitalsTable) publish(v Vitals, now time.Time) {
 		return
 	}
 
-	e := t.setOwnLocked(t.sampled.record, now)
+	e := t.setOwnRecordLocked(t.sampled.record, now)
 	t.mu.Unlock()
 	t.enqueue(e, changed)
 	if changed {
@@ -77,16 +77,16 @@ func (t *vitalsTable) publish(v Vitals, now time.Time) {
 	}
 }
 
-func (t *vitalsTable) setOwnLocked(r record, now time.Time) entry {
+func (t *vitalsTable) setOwnRecordLocked(r record, now time.Time) entry {
 	e := entry{record: r, created: now}
 	t.own, t.published = r, true
 	t.entries[t.self] = e
 	return e
 }
 
-// rebroadcastOwn broadcasts this host's vitals again with priority. It is called after a join, because the vitals may
+// rebroadcastOwnVitals broadcasts this host's vitals again with priority. It is called after a join, because the vitals may
 // have been published before the host joined.
-func (t *vitalsTable) rebroadcastOwn() {
+func (t *vitalsTable) rebroadcastOwnVitals() {
 	t.mu.Lock()
 	e, ok := t.entries[t.self]
 	t.mu.Unlock()
@@ -100,7 +100,7 @@ func (t *vitalsTable) rebroadcastOwn() {
 func (t *vitalsTable) receive(batch []entry, now time.Time, relay bool) {
 	transition := false
 	for _, e := range batch {
-		update, changed := t.receiveOne(e, now)
+		update, changed := t.mergeReceivedRecord(e, now)
 		if update.host != 0 && (relay || changed) {
 			t.enqueue(update, changed)
 		}
@@ -111,13 +111,13 @@ func (t *vitalsTable) receive(batch []entry, now time.Time, relay bool) {
 	}
 }
 
-// receiveOne merges one record. It returns the entry to relay, or a zero entry, and reports whether the state bits of a
+// mergeReceivedRecord merges one record. It returns the entry to relay, or a zero entry, and reports whether the state bits of a
 // host have changed.
-func (t *vitalsTable) receiveOne(e entry, now time.Time) (update entry, changed bool) {
+func (t *vitalsTable) mergeReceivedRecord(e entry, now time.Time) (update entry, changed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e.host == t.self {
-		update = t.refuteLocked(e)
+		update = t.refuteRecordOfSelfLocked(e)
 		return update, update.host != 0
 	}
 
@@ -141,10 +141,10 @@ func (t *vitalsTable) receiveOne(e entry, now time.Time) (update entry, changed 
 	return best, best.bits != old.bits
 }
 
-// refuteLocked handles a record about this host that is forged or from an earlier run. It
+// refuteRecordOfSelfLocked handles a record about this host that is forged or from an earlier run. It
 // raises the epoch past that record, as SWIM does with incarnations, so a restarted host
 // needs neither a wall clock nor a file.
-func (t *vitalsTable) refuteLocked(e entry) entry {
+func (t *vitalsTable) refuteRecordOfSelfLocked(e entry) entry {
 	mine := entry{record: t.own, created: e.created}
 	if e.record == t.own || compareEntries(e, mine) < 0 || e.epoch == math.MaxUint32 {
 		return entry{}
@@ -153,7 +153,7 @@ func (t *vitalsTable) refuteLocked(e entry) entry {
 	if !t.published {
 		return entry{}
 	}
-	return t.setOwnLocked(t.own, t.entries[t.self].created)
+	return t.setOwnRecordLocked(t.own, t.entries[t.self].created)
 }
 
 // get returns the newest vitals of a host and their age.
@@ -181,7 +181,7 @@ func (t *vitalsTable) dropExpired(now time.Time) {
 	}
 }
 
-// appendAll appends every record to b, for a whole-state exchange.
+// appendAll appends every unexpired vitals record to b, for a full state exchange with another host.
 func (t *vitalsTable) appendAll(b []byte, now time.Time) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,8 +193,8 @@ func (t *vitalsTable) appendAll(b []byte, now time.Time) []byte {
 	return b
 }
 
-// appendOwn appends this host's own record, if it has published any.
-func (t *vitalsTable) appendOwn(b []byte, now time.Time) []byte {
+// appendOwnRecord appends this host's own record, if it has published any.
+func (t *vitalsTable) appendOwnRecord(b []byte, now time.Time) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.published {

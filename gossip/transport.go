@@ -16,7 +16,7 @@ import (
 
 const (
 	maxPacket  = 64 << 10
-	maxStreams = 256 // from others at once; memberlist bounds exchanges at 128
+	maxStreams = 256 // limit of concurrent incoming TCP streams; memberlist allows 128 exchanges
 	recvBuffer = 2 << 20
 
 	// maxPacketPayload is the maximum packet payload. It avoids fragmentation in a VPN with an MTU of 1280, because
@@ -30,10 +30,10 @@ const (
 type netTransport struct {
 	tcp  *net.TCPListener
 	udp  *net.UDPConn
-	addr netip.AddrPort // as others reach it
+	addr netip.AddrPort // the advertised address, at which other hosts reach this one
 
 	created    time.Time
-	lastPacket atomic.Int64 // when the last packet arrived, in nanoseconds since made
+	lastPacket atomic.Int64 // arrival of the last UDP packet, in nanoseconds since the transport's creation
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -256,7 +256,7 @@ func (t *netTransport) close() error {
 // stream is a TCP connection that is closed when the transport shuts down. Closing an accepted stream frees its slot.
 type stream struct {
 	net.Conn
-	slots chan struct{} // nil for a dialled stream
+	slots chan struct{} // the transport's semaphore for incoming streams; nil for an outgoing one
 	stop  func() bool
 	once  sync.Once
 }

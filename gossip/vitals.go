@@ -29,8 +29,8 @@ type Freshness string
 // The degrees of freshness, by the age of a record in refresh intervals.
 const (
 	Fresh   Freshness = "fresh"   // at most 3 intervals old
-	Stale   Freshness = "stale"   // at most 6
-	Unknown Freshness = "unknown" // older, never heard, or the host is not alive
+	Stale   Freshness = "stale"   // at most 6 refresh intervals old
+	Unknown Freshness = "unknown" // more than 6 intervals old, never received, or from a host that is not alive
 )
 
 func freshness(age, interval time.Duration) Freshness {
