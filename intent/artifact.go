@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// LocalArtifact reports whether the artifact is a local path. apply pushes such an
-// artifact and replaces the path by its digest, so the mesh never receives one.
+// LocalArtifact reports whether the artifact is a local path. "ganglion apply" pushes such an artifact and replaces the path
+// by its digest, so the mesh never receives a path.
 func (r Run) LocalArtifact() bool {
 	return r.Artifact != "" && !strings.HasPrefix(r.Artifact, "sha256:") && !strings.HasPrefix(r.Artifact, "https://")
 }

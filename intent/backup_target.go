@@ -11,26 +11,27 @@ import (
 // No credential is part of the declaration.
 type BackupTarget struct {
 	Name string `json:"name" hcl:",label"`
-	// Repository is as restic writes it: an absolute path, or sftp:, rest:, s3:, b2:, azure:, gs:
-	// or swift: and a location.
+	// Repository is the location of the repository in restic's syntax: an absolute path, or a location after one of the
+	// prefixes sftp:, rest:, s3:, b2:, azure:, gs: and swift:.
 	Repository string `json:"repository"`
 	Password   string `json:"password"` // name of the secret with the repository's password
-	// Secrets are names of secrets, by variable of restic.
+	// Secrets maps environment variables of restic to the names of the secrets that hold their values.
 	Secrets    map[string]string `json:"secrets,omitempty"`
-	Env        map[string]string `json:"env,omitempty"`         // more variables of restic
+	Env        map[string]string `json:"env,omitempty"`         // environment variables for restic that are not secret
 	SSHKey     string            `json:"ssh_key,omitempty"`     // for sftp: name of the secret with the private key
 	KnownHosts string            `json:"known_hosts,omitempty"` // for sftp: the server's keys, as ssh-keyscan prints them
 	// Check is the schedule on which old backups are removed and the repository is checked. Default "37 3 * * *".
 	Check string      `json:"check,omitempty"`
 	Mesh  *MeshBackup `json:"mesh,omitempty"` // backs up declarations, secrets and packages
-	// AppendOnly says that the storage refuses removals. The check then removes no backup, whatever keep says.
+	// AppendOnly says that the storage refuses deletions. The scheduled check then removes no old backups, regardless of any
+	// keep setting.
 	AppendOnly bool `json:"append_only,omitempty"`
 }
 
 // MeshBackup makes a backup target receive the snapshot of the mesh itself, with its keys and the packages in use.
 type MeshBackup struct {
-	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@daily"
-	Keep     Keep   `json:"keep,omitzero"`      // as that of a volume
+	Schedule string `json:"schedule,omitempty"` // when the mesh is backed up, written like a job's schedule; default "@daily"
+	Keep     Keep   `json:"keep,omitzero"`      // which backups are retained, with the same defaults as keep of a volume's backup
 }
 
 const (
@@ -48,7 +49,7 @@ func (t BackupTarget) SecretNames() []string {
 	return slices.Compact(names)
 }
 
-// Local reports whether the repository is a directory of each host that uses it.
+// Local reports whether the repository is a local path, which each host resolves in its own file system.
 func (t BackupTarget) Local() bool { return strings.HasPrefix(t.Repository, "/") }
 
 func (t BackupTarget) withDefaults() BackupTarget {
@@ -71,7 +72,7 @@ func (t BackupTarget) withoutDefaults() BackupTarget {
 	return t
 }
 
-// Validate returns the problems of one target; the paths are relative to it.
+// Validate returns the problems of one backup target. Their field paths are relative to the target.
 func (t BackupTarget) Validate() error { return asError(t.problems()) }
 
 func (t BackupTarget) problems() []Problem {

@@ -14,16 +14,16 @@ import (
 type Build struct {
 	Context    string            `json:"context"`              // a local directory, or the URL of a repository or a tar; default "."
 	Dockerfile string            `json:"dockerfile,omitempty"` // relative to Context; default: the builder's
-	Inline     string            `json:"inline,omitempty"`     // in place of Dockerfile: its text
-	Target     string            `json:"target,omitempty"`     // a stage
-	Args       map[string]string `json:"args,omitempty"`       // values for ARG
-	Options    []string          `json:"options,omitempty"`    // more words for the builder: --no-cache
+	Inline     string            `json:"inline,omitempty"`     // the build instructions as text, in place of Dockerfile
+	Target     string            `json:"target,omitempty"`     // the stage at which a multi-stage build ends
+	Args       map[string]string `json:"args,omitempty"`       // values for ARG instructions
+	Options    []string          `json:"options,omitempty"`    // extra command-line arguments for the builder, such as --no-cache
 }
 
 // maxInline is the size limit of Build.Inline.
 const maxInline = 256 << 10
 
-// checkBuild validates the build of a Run whose defaults are filled.
+// checkBuild validates Run.Build. The defaults of r must already be filled in.
 func (r Run) checkBuild(run field) {
 	b, f := r.Build, run.at("build")
 	switch {

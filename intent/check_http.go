@@ -22,8 +22,8 @@ const (
 // headerForm matches the name of a header: a token of RFC 9110.
 var headerForm = lazyregexp.New("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$")
 
-// normalizeRequest clears those HTTP request fields of the check that are at their defaults. A field that is set
-// changes the app's version, and requires a minimum feature level of the mesh.
+// normalizeRequest clears the scheme, headers and status codes of an HTTP check if they are at their defaults. Otherwise a
+// default that is written out would change the app's version, and require a higher feature level of the mesh.
 func (c Check) normalizeRequest() Check {
 	clearDefault(&c.Scheme, SchemeHTTP)
 	if len(c.Headers) == 0 {

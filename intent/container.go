@@ -23,7 +23,7 @@ const (
 	MaxTmpfs   = 32
 	MaxSysctls = 64
 
-	maxHostname = 64 // as in Linux
+	maxHostname = 64 // Linux's limit for the length of a hostname
 	minTmpfs    = 4 * KiB
 )
 
@@ -69,11 +69,11 @@ func (r Run) normalized() Run {
 	return r
 }
 
-// checkContainer validates the namespaces, mounts and filter of an app with an image.
+// checkContainer validates the namespaces, mounts and seccomp filter of an app with an image.
 func (a App) checkContainer(f field) {
 	r := a.Run
 	if r.Image == "" {
-		return // checkImage refuses the fields
+		return // without an image, checkImage rejects all container settings
 	}
 
 	if r.Network == "bridge" {

@@ -43,7 +43,7 @@ func (a App) Copies() int {
 	return 0
 }
 
-// Normalize returns in with every default filled. It does not change in.
+// Normalize returns a copy of the declarations with every default filled in. It does not modify the receiver.
 func (in Intents) Normalize() Intents {
 	for _, k := range kinds {
 		k.normalize(&in)
@@ -56,7 +56,7 @@ func (r Reflex) withDefaults() Reflex {
 	return r
 }
 
-// WithDefaults returns a with every default of docs/fields.md filled in. It is idempotent, and does not modify the
+// WithDefaults returns the app with every default of docs/fields.md filled in. It is idempotent, and does not modify the
 // caller's maps and slices.
 func (a App) WithDefaults() App {
 	if a.Kind() == KindReplicated && a.Count == nil {

@@ -18,12 +18,12 @@ const (
 	ChangeApp    = "app"
 	ChangeReflex = "reflex"
 	ChangeSense  = "sense"
-	ChangeLive   = "live" // a live program, in the changes of a restore
+	ChangeLive   = "live" // a live program; appears in the list of changes of a snapshot restore
 
 	ChangeBackupTarget = "backup_target"
 	ChangeNotify       = "notify"
 	ChangeHost         = "host"
-	ChangeIngress      = "ingress" // its name is IngressName
+	ChangeIngress      = "ingress" // the mesh's single ingress; Change.Name is always IngressName
 	ChangeSecret       = "secret"  // a secret that is sent with an apply; its Change has no fields
 )
 
@@ -37,7 +37,7 @@ type Change struct {
 
 // FieldChange is one field that differs. From and To are decoded JSON values; nil means absent.
 type FieldChange struct {
-	Path string `json:"path"` // run.env.MODE, checks[0].every
+	Path string `json:"path"` // path of the field, such as run.env.MODE or checks[0].every
 	From any    `json:"from"`
 	To   any    `json:"to"`
 }
@@ -53,9 +53,9 @@ func Diff(old, new Intents) []Change {
 	return changes
 }
 
-// diffNamed compares two lists of declarations by name. An added item is compared with the result of blank, so that
+// diffDeclarationsByName compares two lists of declarations by name. An added item is compared with the result of blank, so that
 // only the settings that differ from the defaults are shown.
-func diffNamed[T any](kind string, old, new []T, name func(T) string, blank func(T) T) []Change {
+func diffDeclarationsByName[T any](kind string, old, new []T, name func(T) string, blank func(T) T) []Change {
 	was, is := make(map[string]T), make(map[string]T)
 	for _, v := range old {
 		was[name(v)] = v
@@ -96,8 +96,8 @@ func diffNamed[T any](kind string, old, new []T, name func(T) string, blank func
 
 func diffFields(old, new any) []FieldChange {
 	was, is := make(map[string]any), make(map[string]any)
-	flatten(was, "", asJSON(old))
-	flatten(is, "", asJSON(new))
+	flatten(was, "", toGenericJSON(old))
+	flatten(is, "", toGenericJSON(new))
 
 	both := make(map[string]bool, len(was)+len(is))
 	for p := range was {
@@ -116,9 +116,9 @@ func diffFields(old, new any) []FieldChange {
 	return fields
 }
 
-// asJSON returns v as the generic values of encoding/json, so that the paths
+// toGenericJSON returns v as the generic values of encoding/json, so that the paths
 // and values of a diff are those that users write and scripts read.
-func asJSON(v any) any {
+func toGenericJSON(v any) any {
 	data, err := json.Marshal(v)
 	if err != nil { // only for NaN, which Validate refuses
 		return fmt.Sprint(v)
@@ -134,7 +134,7 @@ func flatten(out map[string]any, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		if len(v) == 0 && path != "" {
-			out[path] = v // a dynamic port has no fields
+			out[path] = v // an empty object counts as a value: it declares a dynamic port, for example
 			return
 		}
 		for k, e := range v {

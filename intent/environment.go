@@ -19,8 +19,9 @@ func (r Run) checkEnv(f field, ports map[string]Port) {
 	}
 }
 
-// checkEnvName validates the name of an environment variable that an app sets, and reports whether the name is well
-// formed. An app with an image may use any name that Docker accepts, and its values replace those of the agent.
+// checkEnvName validates the name of an environment variable that an app sets, and reports whether the name is well formed.
+// An app with an image may use any name that Docker accepts, and may override the agent's variables, except those that begin
+// with GANGLION_.
 func (f field) checkEnvName(name string, r Run) bool {
 	formed := envForm().MatchString(name)
 	if r.Image != "" {
@@ -44,7 +45,7 @@ const (
 	legacyMaxSecrets = 64
 )
 
-// WideForms reports whether a uses a setting that older releases refuse: an unusual variable name or stop signal, a
+// WideForms reports whether the app uses a setting that older releases refuse: an unusual variable name or stop signal, a
 // large number of variables or secrets, or ${secret.NAME.value}.
 func (a App) WideForms() bool {
 	wide := func(name string) bool {

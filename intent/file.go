@@ -15,16 +15,17 @@ import (
 // File is a file or a directory that is deployed with an app. Its key in App.Files is the path at which the copy sees
 // it: absolute, or relative to ${files.dir}. It has a Source or a Content; with neither it is an empty file.
 type File struct {
-	// Source is a local file or directory. apply packs it, and replaces it by sha256:….
+	// Source is a local file or directory. apply uploads it as a package, and replaces the path by the package's digest,
+	// sha256:….
 	Source string `json:"source,omitempty"`
 	// Content is the text of a file. It may hold placeholders, and the values of secrets.
 	Content string `json:"content,omitempty"`
-	Mode    string `json:"mode,omitempty"`  // octal; default: that of Source, or "0444"
+	Mode    string `json:"mode,omitempty"`  // octal permissions; default: the mode of Source, or "0444"
 	Owner   string `json:"owner,omitempty"` // UID or UID:GID; default: the copy's user
 	// Writable lets the copy change the file. The changes last until the file's declaration changes,
 	// or the copy leaves its host.
 	Writable bool   `json:"writable,omitempty"`
-	OnChange string `json:"on_change,omitempty"` // as that of a secret; default OnChangeRestart
+	OnChange string `json:"on_change,omitempty"` // how a copy gets a changed file, with the same values as for a secret; default OnChangeRestart
 }
 
 // MaxFiles is how many files and directories an app may declare.
@@ -33,7 +34,7 @@ const MaxFiles = 64
 // MaxContent is the size limit of File.Content, in bytes.
 const MaxContent = 128 << 10
 
-// PlaceholderFilesDir is the directory of the files whose key is relative.
+// PlaceholderFilesDir is the placeholder for the directory that holds the entries of App.Files with a relative path.
 const PlaceholderFilesDir = "files.dir"
 
 // Permissions returns Mode as a number. ok is false if Mode is empty or invalid.
@@ -70,10 +71,11 @@ func (f File) Secrets() (names []string) {
 // LocalSource reports whether the Source of a File or a Volume is a path that apply has yet to pack.
 func LocalSource(source string) bool { return source != "" && !strings.HasPrefix(source, "sha256:") }
 
-// SourcePin returns the name under which a live program pins the Source of a File or a Volume; see Mesh.PinSource.
+// SourcePin returns the key under which a live program's pinned (uploaded in advance) File.Source or Volume.Source is
+// recorded; see Mesh.PinSource.
 func SourcePin(source string) string { return "source " + source }
 
-// Sources returns the sources of the files and volumes of a, sorted and without duplicates.
+// Sources returns the Source fields of the app's files and volumes, sorted and without duplicates.
 func (a App) Sources() (list []string) {
 	a.eachSource(func(_, source string) { list = append(list, source) })
 	slices.Sort(list)
@@ -93,8 +95,9 @@ func (a App) eachSource(found func(field, source string)) {
 	}
 }
 
-// WithSources returns a with each local source replaced by the result of pack. directory is set
-// for the source of a volume without File. An error begins with the path of the field. It does not change a.
+// WithSources returns a copy of the app in which each local Source is replaced by the result of pack. pack's argument
+// directory is true if the source must be a directory, which is the case for a volume that does not set Volume.File. An
+// error begins with the path of the field.
 func (a App) WithSources(pack func(source string, directory bool) (string, error)) (_ App, err error) {
 	a.Files, a.Volumes = maps.Clone(a.Files), maps.Clone(a.Volumes)
 	for _, key := range sortedKeys(a.Files) {
@@ -168,7 +171,7 @@ func (a App) checkFilePath(f field, key string) {
 	switch {
 	case len(f.collector.problems) > before:
 		return
-	case key == "/" || path.Clean(key) == "." || !staysInside(key):
+	case key == "/" || path.Clean(key) == "." || !pathStaysInsideDir(key):
 		f.fail("%s cannot be the path of a file; write one like /etc/app.conf, or app.conf for a file in ${%s}", quote(key), PlaceholderFilesDir)
 	case path.Clean(key) != key:
 		f.fail("%s is not a plain path; write %s", quote(key), quote(path.Clean(key)))

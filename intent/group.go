@@ -16,8 +16,8 @@ func (r Run) NetworkApp() string {
 	return ""
 }
 
-// Lender returns the app and the volume from which v mounts its files, as given in From. name is the name of v itself.
-// ok is false for a volume with files of its own.
+// Lender parses v.From, and returns the app and the shared volume that v mounts. name is v's own name, which is the default
+// if From names only an app. ok is false if From is empty.
 func (v Volume) Lender(name string) (app, volume string, ok bool) {
 	app, volume, named := strings.Cut(v.From, ":")
 	if !named {
@@ -26,8 +26,8 @@ func (v Volume) Lender(name string) (app, volume string, ok bool) {
 	return app, volume, v.From != ""
 }
 
-// Partners returns the other apps on whose host the copies of a must run, sorted. Apps that are
-// connected in this way form a group.
+// Partners returns the sorted names of the other apps that this app must share a host with. Apps that are connected in this
+// way form a group.
 func (a App) Partners() []string {
 	apps := append(slices.Clone(a.Place.With), a.Run.NetworkApp())
 	for name, v := range a.Volumes {
@@ -39,8 +39,8 @@ func (a App) Partners() []string {
 	return slices.Compact(apps)
 }
 
-// Grouped reports whether the app's own declaration ties all its copies to one host. An app for which it is false is
-// still in a group if another app names it.
+// Grouped reports whether the app's own declaration ties all its copies to one host. Even if it does not, the app is in a
+// group if another app names it as a partner.
 func (a App) Grouped() bool {
 	for _, v := range a.Volumes {
 		if v.Shared || v.From != "" {
@@ -50,12 +50,14 @@ func (a App) Grouped() bool {
 	return len(a.Place.With) > 0 || a.Run.NetworkApp() != ""
 }
 
-// OwnVolumes returns the names of the volumes that have files of their own, sorted.
+// OwnVolumes returns the sorted names of the volumes that hold their own data, and do not mount another volume through
+// Volume.From.
 func (a App) OwnVolumes() []string {
 	return slices.DeleteFunc(sortedKeys(a.Volumes), func(name string) bool { return a.Volumes[name].From != "" })
 }
 
-// KeepsData reports whether a has a volume with files of its own.
+// KeepsData reports whether the app has a volume that holds its own data, and does not mount another volume through
+// Volume.From.
 func (a App) KeepsData() bool {
 	for _, v := range a.Volumes {
 		if v.From == "" {
@@ -65,9 +67,9 @@ func (a App) KeepsData() bool {
 	return false
 }
 
-// Groups returns the sets of apps that are connected as partners. Each group is sorted, and the groups are ordered by
-// their first members. partners has an entry for each app, listing the apps that it names. A name without an entry is
-// ignored.
+// Groups splits apps into groups that must share a host: the connected components of the partners graph. partners has an
+// entry for each app, listing the apps that it names; a name without an entry is ignored. Each group is sorted, and the
+// groups are ordered by their first members.
 func Groups(partners map[string][]string) (groups [][]string) {
 	names, linked := sortedKeys(partners), make(map[string][]string, len(partners))
 	for _, name := range names {

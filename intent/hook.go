@@ -9,7 +9,7 @@ import (
 // Hook is the command that the run action of a reflex executes.
 type Hook struct {
 	Argv    []string // the program, by its absolute path, and its arguments; no shell sees them
-	User    string   // empty: an unprivileged user
+	User    string   // the user that runs the program; if empty, an unprivileged user
 	Timeout Duration // after this time the program is killed, with all its child processes
 }
 
@@ -19,8 +19,8 @@ const (
 	maxHookTimeout     = 4 * Minute
 )
 
-// Hook parses a run action. The target is the program, and the arguments "1", "2", … are
-// passed to it. user and timeout set the fields of those names.
+// Hook parses a reflex's run action. Target is the program, and the Args with the keys "1", "2", … are its arguments. The
+// Args "user" and "timeout" set Hook.User and Hook.Timeout.
 func (a Action) Hook() (Hook, error) {
 	h := Hook{Argv: []string{a.Target}, User: a.Args["user"], Timeout: defaultHookTimeout}
 	if !strings.HasPrefix(a.Target, "/") {

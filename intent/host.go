@@ -10,10 +10,11 @@ import (
 // AllHosts is the name of the Host declaration that applies to every host.
 const AllHosts = "*"
 
-// Host declares agent.hcl settings for the hosts that have allow_host_blocks. A setting in a host's own agent.hcl wins.
-// The lists and maps of a named host add to those of AllHosts, and its other fields replace them.
+// Host declares agent.hcl settings for the hosts that have allow_host_blocks. A setting in a host's own agent.hcl wins. A
+// declaration for one host is merged with the one for AllHosts: lists and maps are combined, and for other fields the host's
+// own value wins.
 type Host struct {
-	Name   string            `json:"name" hcl:",label"` // of a host, or * for all
+	Name   string            `json:"name" hcl:",label"` // name of a host, or * for all hosts
 	Labels map[string]string `json:"labels,omitempty"`  // facts about the host that placement can use
 
 	AllowRun        *bool             `json:"allow_run,omitempty"`        // reflexes, senses and the DNS hook may run commands
@@ -21,11 +22,11 @@ type Host struct {
 	AllowUpgrade    *bool             `json:"allow_upgrade,omitempty"`    // ganglion upgrade may upgrade its agent
 	ReflexAddresses map[string]string `json:"reflex_addresses,omitempty"` // networks whose addresses reflexes may claim, each with its interface
 	ReflexUnits     []string          `json:"reflex_units,omitempty"`     // systemd units on which reflexes may act
-	HostPaths       []string          `json:"host_paths,omitempty"`       // paths at and below which apps may mount; PATH:ro allows only reading
+	HostPaths       []string          `json:"host_paths,omitempty"`       // host paths that apps may mount, with everything below them; PATH:ro allows only reading
 
 	HTTP string `json:"http,omitempty"` // IP:PORT at which the agent serves metrics and its health, or off
 
-	NATSStream     bool     `json:"nats_stream,omitempty"`                    // keep events in a JetStream stream; only for all hosts
+	NATSStream     bool     `json:"nats_stream,omitempty"`                    // keep events in a JetStream stream; can be set only for all hosts together
 	NATSStreamAge  Duration `json:"nats_stream_age,omitempty" hcl:",nonzero"` // how long the stream keeps an event; default 7d
 	NATSStreamSize Bytes    `json:"nats_stream_size,omitempty"`               // size of the stream on each voter; default 256MiB
 
@@ -49,7 +50,7 @@ func CheckHostBlock(name string) error {
 	return CheckName(name)
 }
 
-// Validate returns the problems of one declaration; the paths are relative to it.
+// Validate returns the problems of one host declaration. Their field paths are relative to the declaration.
 func (h Host) Validate() error { return asError(h.problems()) }
 
 func (h Host) problems() []Problem {

@@ -59,13 +59,13 @@ func IsImagePath(s string) bool {
 		!strings.Contains(s, ":") && slices.ContainsFunc([]string{".tar", ".tar.gz", ".tgz", ".tar.zst"}, func(p string) bool { return strings.HasSuffix(s, p) })
 }
 
-// UnresolvedImage reports whether apply has yet to resolve the image. The mesh never receives
-// such an app.
+// UnresolvedImage reports whether "ganglion apply" still has to build the image, or to look up its digest and layers. The
+// mesh never receives such an app.
 func (r Run) UnresolvedImage() bool {
 	return r.Build != nil || r.Image != "" && (r.Digest == "" || len(r.Layers) == 0)
 }
 
-// IsRootUser reports whether a user of an image, as in Run.User, names root.
+// IsRootUser reports whether user, a container's USER or USER:GROUP as in Run.User, is root. An empty user is root.
 func IsRootUser(user string) bool {
 	name, _, _ := strings.Cut(user, ":")
 	return name == "root" || strings.Trim(name, "0") == ""
@@ -184,7 +184,7 @@ func (r Run) checkPrivileges(f field) {
 
 // SplitDevice returns the paths of an entry of Run.Devices on the host and in the copy.
 func SplitDevice(device string) (host, inside string) {
-	if i := strings.Index(device, ":/"); i >= 0 { // names below /dev/disk/by-path have colons
+	if i := strings.Index(device, ":/"); i >= 0 { // a plain ":" is no separator, because names in /dev/disk/by-path have colons
 		return device[:i], device[i+1:]
 	}
 	return device, device

@@ -20,23 +20,23 @@ const maxIngressList = 128
 
 // Ingress holds the settings of the proxy that serves all routes. Routes work without it.
 type Ingress struct {
-	Address   string   `json:"address,omitempty"`                   // an IP address that one working ingress host holds: 10.0.0.10/24
-	Hosts     []string `json:"hosts,omitempty"`                     // the hosts that run it; default: all but workers
+	Address   string   `json:"address,omitempty"`                   // a floating IP address that one working ingress host holds, such as 10.0.0.10/24
+	Hosts     []string `json:"hosts,omitempty"`                     // the hosts that run the ingress; default: all but workers
 	HTTPPort  int      `json:"http_port,omitempty" hcl:",nonzero"`  // default 80
 	HTTPSPort int      `json:"https_port,omitempty" hcl:",nonzero"` // default 443
 	// TrustedProxies lists the addresses and networks whose forwarded headers are passed on.
 	TrustedProxies []string `json:"trusted_proxies,omitempty"`
 
-	// Zones limits the names that the mesh's own authority certifies. Default: MESH.internal.
+	// Zones lists the DNS zones for which the mesh's own CA issues certificates. Default: MESH.internal.
 	Zones         []string `json:"zones,omitempty"`
-	Email         string   `json:"email,omitempty"`          // of the ACME account
+	Email         string   `json:"email,omitempty"`          // contact address of the ACME account
 	Authority     string   `json:"authority,omitempty"`      // URL of an ACME directory; default DefaultAuthority
-	AuthorityRoot string   `json:"authority_root,omitempty"` // PEM roots for the TLS of Authority; default: the host's
+	AuthorityRoot string   `json:"authority_root,omitempty"` // root certificates in PEM for verifying the server at Authority; default: the host's
 	DNSHook       *DNSHook `json:"dns_hook,omitempty"`
 
 	PublicPort         int    `json:"public_port,omitempty" hcl:",nonzero"` // the port at which clients reach HTTPSPort, for redirects and URLs; default: the same
-	HealthPath         string `json:"health_path,omitempty"`                // the ingress itself answers it with 200, under any name
-	DefaultCertificate string `json:"default_certificate,omitempty"`        // the name of a route, whose certificate serves all names without one
+	HealthPath         string `json:"health_path,omitempty"`                // a URL path that the ingress itself answers with 200, for any host name
+	DefaultCertificate string `json:"default_certificate,omitempty"`        // the name of a route whose certificate is served for names that have no certificate
 	ProxyProtocol      bool   `json:"proxy_protocol,omitempty"`             // the connections of TrustedProxies begin with a PROXY header
 	AccessLog          bool   `json:"access_log,omitempty"`                 // the log of the ingress has a line for each request
 }
@@ -44,11 +44,11 @@ type Ingress struct {
 // DNSHook is a program on the voters that sets the DNS records for ACME DNS challenges.
 type DNSHook struct {
 	Command []string          `json:"command"`                       // sets and removes the record of a DNS challenge
-	Secrets map[string]string `json:"secrets,omitempty"`             // names of secrets, by environment variable
-	Wait    Duration          `json:"wait,omitempty" hcl:",nonzero"` // after the command, for the record to spread
+	Secrets map[string]string `json:"secrets,omitempty"`             // maps environment variables of the command to the names of secrets
+	Wait    Duration          `json:"wait,omitempty" hcl:",nonzero"` // how long to wait after the command for the DNS record to propagate
 }
 
-// WithDefaults returns in with all defaults but that of Zones, which depends on the mesh.
+// WithDefaults returns the settings with all defaults filled in, except for Zones, whose default depends on the mesh's name.
 func (in Ingress) WithDefaults() Ingress {
 	setDefault(&in.HTTPPort, 80)
 	setDefault(&in.HTTPSPort, 443)
@@ -106,7 +106,7 @@ func (in Ingress) SecretNames() (names []string) {
 	return slices.Compact(names)
 }
 
-// Validate returns the problems of in; the paths are relative to it.
+// Validate returns the problems of the ingress declaration. Their field paths are relative to the declaration.
 func (in Ingress) Validate() error { return asError(in.problems()) }
 
 func (in Ingress) problems() []Problem {
@@ -117,7 +117,7 @@ func (in Ingress) problems() []Problem {
 		f.at("address").failIf(err)
 	}
 
-	Place{Hosts: in.Hosts}.checkNames(f, "")
+	Place{Hosts: in.Hosts}.checkHostAndAppNames(f, "")
 	f.at("http_port").checkPort(in.HTTPPort)
 	f.at("https_port").checkPort(in.HTTPSPort)
 	if in.HTTPPort == in.HTTPSPort {
@@ -128,7 +128,7 @@ func (in Ingress) problems() []Problem {
 		f.fail("%d trusted proxies or zones; at most %d are allowed", n, maxIngressList)
 		return s.problems
 	}
-	in.checkBalancer(f)
+	in.checkLoadBalancerSettings(f)
 	for i, zone := range in.Zones {
 		f.at("zones").item(i).failIf(checkDNSName(zone))
 	}
@@ -140,8 +140,8 @@ func (in Ingress) problems() []Problem {
 	return s.problems
 }
 
-// checkBalancer validates the settings for a load balancer or a router in front of the ingress.
-func (in Ingress) checkBalancer(f field) {
+// checkLoadBalancerSettings validates the settings for a load balancer or a router in front of the ingress.
+func (in Ingress) checkLoadBalancerSettings(f field) {
 	f.at("trusted_proxies").checkNetworks(in.TrustedProxies)
 	f.at("public_port").checkPort(in.PublicPort)
 	if in.HealthPath != "" && (in.HealthPath == "/" || !isPlainPath(in.HealthPath)) {

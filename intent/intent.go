@@ -12,14 +12,14 @@ type Intents struct {
 	Hosts         []Host         `json:"hosts,omitempty" hcl:"host"`
 }
 
-// Empty reports whether in declares nothing.
-func (in Intents) Empty() bool { return in.largestKindCount() == 0 }
+// Empty reports whether there are no declarations of any kind.
+func (in Intents) Empty() bool { return in.maxDeclarationsPerKind() == 0 }
 
 // App declares one application: what to run, how many copies, where, and how to keep them healthy. At most one of
 // Count, PerHost, Singleton and Schedule may be set; with none of them, and without Once, one copy runs.
 type App struct {
 	Name string `json:"name" hcl:",label"`
-	// Service is the name of the app within its set: "db" for the app shop-db. Default: the app's name.
+	// Service is the app's short name within its set of apps, such as "db" for the app shop-db. Default: the app's name.
 	Service string `json:"service,omitempty"`
 
 	Count     *int   `json:"count,omitempty"`     // copies in the whole mesh, 0 to 10000; default 1
@@ -28,11 +28,11 @@ type App struct {
 	Schedule  string `json:"schedule,omitempty"`  // when a job runs: a cron expression, or "@hourly" and its like
 	Once      bool   `json:"once,omitempty"`      // runs to completion and is not restarted on success
 
-	// TTLAfterFinished deletes a job with Once so long after its run has succeeded.
+	// TTLAfterFinished is how long after a successful run a job with Once is deleted.
 	TTLAfterFinished Duration `json:"ttl_after_finished,omitempty"`
 
 	After        []string `json:"after,omitempty"`                        // apps that must be ready before a copy first starts
-	AfterTimeout Duration `json:"after_timeout,omitempty" hcl:",nonzero"` // the copy starts anyway after so long; default 1m, or half of update.deadline if that is less
+	AfterTimeout Duration `json:"after_timeout,omitempty" hcl:",nonzero"` // the longest wait for the apps in After, at whose end the copy starts anyway; default 1m, or half of update.deadline if that is less
 
 	Run        Run               `json:"run"`
 	Ports      map[string]Port   `json:"ports,omitempty" hcl:"port"`
@@ -40,17 +40,17 @@ type App struct {
 	Secrets    map[string]Secret `json:"secrets,omitempty" hcl:"secret"`
 	Resources  Resources         `json:"resources,omitzero"`
 	Place      Place             `json:"place,omitzero"`
-	Checks     []Check           `json:"checks,omitempty" hcl:"check"` // labelled CheckHTTP, CheckTCP, CheckExec, CheckProcess or CheckSmoke
+	Checks     []Check           `json:"checks,omitempty" hcl:"check"` // health checks, labelled CheckHTTP, CheckTCP, CheckExec, CheckProcess or CheckSmoke
 	Restart    Restart           `json:"restart,omitzero"`
 	Update     Update            `json:"update,omitzero"`
 	Disconnect Disconnect        `json:"disconnect,omitzero"`
 	Stop       Stop              `json:"stop,omitzero"`
 	Reflexes   []Reflex          `json:"reflexes,omitempty" hcl:"reflex"`
 
-	Files    map[string]File    `json:"files,omitempty" hcl:"file"`       // labelled with the path in the copy
-	Mounts   map[string]Mount   `json:"mounts,omitempty" hcl:"mount"`     // labelled with the path in the copy
-	Networks map[string]Network `json:"networks,omitempty" hcl:"network"` // the networks that it joins if run.network is NetworkOwn; default DefaultNetwork
-	Routes   []Route            `json:"routes,omitempty" hcl:"route"`     // labelled with a DNS name
+	Files    map[string]File    `json:"files,omitempty" hcl:"file"`       // files deployed with the app, each labelled with its path in the copy
+	Mounts   map[string]Mount   `json:"mounts,omitempty" hcl:"mount"`     // bind mounts of host paths, each labelled with its path in the copy
+	Networks map[string]Network `json:"networks,omitempty" hcl:"network"` // the networks that the app joins if run.network is NetworkOwn; default DefaultNetwork
+	Routes   []Route            `json:"routes,omitempty" hcl:"route"`     // HTTP routes from the ingress to the app, each labelled with a DNS name
 }
 
 // Run is the process of a copy.
@@ -59,7 +59,7 @@ type Run struct {
 	Artifact string            `json:"artifact,omitempty"` // the package: a local path, sha256:…, or https://… with Digest
 	Digest   string            `json:"digest,omitempty"`   // sha256:… of an https artifact, or of the image as the mesh stores it
 	Env      map[string]string `json:"env,omitempty"`      // environment variables
-	User     string            `json:"user,omitempty"`     // a name or number; a user of the host needs a root agent; default: a private unprivileged user
+	User     string            `json:"user,omitempty"`     // user name or number; running as a user of the host needs a root agent; default: a private unprivileged user
 	Dir      string            `json:"dir,omitempty"`      // working directory, absolute or in the package; default: the package, else the copy's own directory
 
 	Timeout Duration `json:"timeout,omitempty"` // a job that runs longer is stopped, and its run has failed
@@ -68,72 +68,72 @@ type Run struct {
 	OpenFiles  int    `json:"open_files,omitempty" hcl:",nonzero"` // soft and hard limit of each process, 128 to 1048576; default: the host's
 	RuntimeDir string `json:"runtime_dir,omitempty"`               // name of a directory in /run for sockets; may hold ${copy.n}
 
-	// Image is a container image to run instead of a package: a name, a local path or sha256:….
-	// Command then replaces its ENTRYPOINT and CMD, and Args its CMD alone. User and Dir are the image's.
+	// Image is a container image to run instead of a package: a name, a local path or sha256:…. Command then replaces the
+	// image's ENTRYPOINT and CMD, and Args replaces only CMD. User and Dir refer to the image's users and directories.
 	Image        string   `json:"image,omitempty"`
 	Args         []string `json:"args,omitempty" hcl:",image"`            // replaces CMD
-	Capabilities []string `json:"capabilities,omitempty" hcl:",image"`    // beyond Docker's default set: NET_ADMIN
-	Devices      []string `json:"devices,omitempty" hcl:",image"`         // of the host: /dev/net/tun, or HOST:COPY
+	Capabilities []string `json:"capabilities,omitempty" hcl:",image"`    // Linux capabilities to add to Docker's default set, such as NET_ADMIN
+	Devices      []string `json:"devices,omitempty" hcl:",image"`         // host devices that the copy gets: a path such as /dev/net/tun, or two as HOST:COPY
 	Privileged   bool     `json:"privileged,omitempty" hcl:",image"`      // all capabilities and devices
-	PID          string   `json:"pid,omitempty" hcl:",image"`             // PIDOwn or PIDHost; default: own for root, for an init, and off the host's network
+	PID          string   `json:"pid,omitempty" hcl:",image"`             // PID namespace, PIDOwn or PIDHost; default: own if the copy runs as root, has an init, or is not on the host's network
 	NoExpose     bool     `json:"no_expose,omitempty" hcl:"expose,image"` // an app takes the image's ports by default; in HCL, expose = false turns that off
 
-	// Network is NetworkHost (the default), NetworkOwn, NetworkNone, or "app:NAME" for that of another app.
-	// Off the host's network, a copy also has Docker's other namespaces and its seccomp profile.
+	// Network is NetworkHost (the default), NetworkOwn, NetworkNone, or "app:NAME" to share another app's network namespace.
+	// A copy that is not on the host's network also gets the other namespaces and the seccomp profile of a Docker container.
 	Network  string            `json:"network,omitempty" hcl:",image"`
-	Hostname string            `json:"hostname,omitempty" hcl:",image"`    // may hold ${copy.n}; default APP-N, or the host's on the host's network
+	Hostname string            `json:"hostname,omitempty" hcl:",image"`    // may hold ${copy.n}; default APP-N, or the host's name for a copy on the host's network
 	Init     bool              `json:"init,omitempty" hcl:",image"`        // process 1 is an init that passes signals on and reaps orphans
-	Seccomp  string            `json:"seccomp,omitempty" hcl:",image"`     // SeccompDefault or SeccompUnconfined; the default follows Network
+	Seccomp  string            `json:"seccomp,omitempty" hcl:",image"`     // seccomp profile, SeccompDefault or SeccompUnconfined; the default depends on Network
 	Tmpfs    []Tmpfs           `json:"tmpfs,omitempty" hcl:",keyed,image"` // a directory in memory, labelled with its path
-	ShmSize  Bytes             `json:"shm_size,omitempty" hcl:",image"`    // of /dev/shm; default 64MiB, or half of the memory on the host's network
-	Sysctls  map[string]string `json:"sysctls,omitempty" hcl:",image"`     // of the copy's own namespaces: net.core.somaxconn
+	ShmSize  Bytes             `json:"shm_size,omitempty" hcl:",image"`    // size of /dev/shm; default 64MiB, but half of the memory for a copy on the host's network
+	Sysctls  map[string]string `json:"sysctls,omitempty" hcl:",image"`     // kernel parameters for the copy's own namespaces, such as net.core.somaxconn
 	ReadOnly bool              `json:"read_only,omitempty" hcl:",image"`   // the image's files cannot be written
 
-	ExtraHosts       map[string]string `json:"extra_hosts,omitempty"`                    // for an image: IP addresses, or HostGateway, by name
+	ExtraHosts       map[string]string `json:"extra_hosts,omitempty"`                    // for an image: maps extra host names to IP addresses or HostGateway
 	DNS              []string          `json:"dns,omitempty"`                            // if Network is NetworkOwn: servers for names outside of the mesh
-	DropCapabilities []string          `json:"drop_capabilities,omitempty" hcl:",image"` // of Docker's default set, or ALL
+	DropCapabilities []string          `json:"drop_capabilities,omitempty" hcl:",image"` // Linux capabilities to remove from Docker's default set, or ALL
 	NoNewPrivileges  bool              `json:"no_new_privileges,omitempty" hcl:",image"` // setuid programs gain no rights
-	Groups           []string          `json:"groups,omitempty" hcl:",image"`            // more groups of the user, by name or number
-	Ulimits          map[string]string `json:"ulimits,omitempty" hcl:",image"`           // by resource: "64", "64:128" or "unlimited"
+	Groups           []string          `json:"groups,omitempty" hcl:",image"`            // supplementary groups of the user, by name or number
+	Ulimits          map[string]string `json:"ulimits,omitempty" hcl:",image"`           // resource limits by name, with values such as "64", "64:128" or "unlimited"
 
 	Build *Build `json:"build,omitempty"`
 
-	// Layers lists the packages of Image by architecture. apply sets it, and Digest.
+	// Layers lists the digests of the layers of Image, by architecture. apply fills in this field and Digest.
 	Layers map[string][]string `json:"layers,omitempty" hcl:",derived,image"`
 
-	// Pull says when apply asks the registry for Image: PullAlways, PullMissing or PullNever. The default
-	// is PullAlways, with a warning if a moved tag upgrades an app that writes data. apply removes Pull.
+	// Pull says when apply asks the registry for Image: PullAlways, PullMissing or PullNever. The default acts as
+	// PullAlways, but warns if the tag now names another image and the app writes data. The mesh does not store this field.
 	Pull string `json:"pull,omitempty" hcl:",image"`
 }
 
 // The values of Run.Pull.
 const (
-	PullAlways  = "always"  // at each apply
-	PullMissing = "missing" // only if the mesh has no image of that name
+	PullAlways  = "always"  // ask the registry at each apply
+	PullMissing = "missing" // ask the registry only if the mesh has no image of that name
 	PullNever   = "never"   // the mesh must have an image of that name
 )
 
 // Resources are the CPU and memory reservations and limits of a copy. Zero means not set.
 type Resources struct {
-	CPU    float64 `json:"cpu,omitempty"`    // cores that are reserved, and the limit; at most 4096
-	Memory Bytes   `json:"memory,omitempty"` // reserved, and the limit; at least 1MiB
+	CPU    float64 `json:"cpu,omitempty"`    // cores reserved for each copy, which are also its limit by default; at most 4096
+	Memory Bytes   `json:"memory,omitempty"` // memory reserved for each copy, which is also its limit by default; at least 1MiB
 
-	// CPULimit is a higher limit than CPU, which reserves nothing.
+	// CPULimit lets a copy use more cores than CPU, without reserving them.
 	CPULimit    float64 `json:"cpu_limit,omitempty"`
-	MemoryLimit Bytes   `json:"memory_limit,omitempty"` // likewise for Memory
+	MemoryLimit Bytes   `json:"memory_limit,omitempty"` // lets a copy use more than Memory, without reserving it
 }
 
 // Place says where copies may and should run.
 type Place struct {
 	Require []string `json:"require,omitempty" hcl:",expr"` // boolean expressions over labels; all must hold
-	Prefer  []string `json:"prefer,omitempty" hcl:",expr"`  // as Require, but only preferred
-	Spread  string   `json:"spread,omitempty"`              // a label whose values copies spread over; default: over hosts
-	Host    string   `json:"host,omitempty"`                // the only host for its copies
-	Hosts   []string `json:"hosts,omitempty"`               // as Host, for several
-	Avoid   []string `json:"avoid,omitempty"`               // apps with which it shares no host; binds those apps too
-	With    []string `json:"with,omitempty"`                // apps with which it forms a group on one host
-	Holders []string `json:"holders,omitempty"`             // the only hosts for its mirrors
-	Workers bool     `json:"workers,omitempty"`             // allows workers, also in a mesh with workers=opt-in
+	Prefer  []string `json:"prefer,omitempty" hcl:",expr"`  // boolean expressions over labels; hosts for which they hold are preferred
+	Spread  string   `json:"spread,omitempty"`              // a host label; copies are spread over its values; default: over hosts
+	Host    string   `json:"host,omitempty"`                // the only host on which the app's copies may run
+	Hosts   []string `json:"hosts,omitempty"`               // the only hosts on which the app's copies may run
+	Avoid   []string `json:"avoid,omitempty"`               // apps that never share a host with this app; the rule applies in both directions
+	With    []string `json:"with,omitempty"`                // apps that must run on the same host as this app, as a group
+	Holders []string `json:"holders,omitempty"`             // the only hosts that may keep mirrors of the app's volumes
+	Workers bool     `json:"workers,omitempty"`             // lets copies run on worker hosts, even in a mesh with workers=opt-in
 }
 
 // CheckType is the kind of a check.
@@ -149,33 +149,33 @@ const (
 	CheckSmoke   CheckType = "smoke"
 )
 
-// Check decides whether a copy is ready and, when Live, whether it must be
-// restarted.
+// Check is a health check. It decides whether a copy is ready and, if Live is set, whether the copy must be restarted.
 type Check struct {
 	Type     CheckType `json:"type" hcl:",label"`
 	Path     string    `json:"path,omitempty"`                    // http: request path; default /
 	Port     string    `json:"port,omitempty"`                    // http, tcp: name of a port; default: the only one
 	Command  []string  `json:"command,omitempty"`                 // exec, smoke: the program and its arguments
 	Every    Duration  `json:"every,omitempty" hcl:",nonzero"`    // time between two probes; default 5s
-	Timeout  Duration  `json:"timeout,omitempty" hcl:",nonzero"`  // of one probe; default 1s
-	Grace    Duration  `json:"grace,omitempty" hcl:",nonzero"`    // failures count only so long after a start; default 10s
-	Failures int       `json:"failures,omitempty" hcl:",nonzero"` // consecutive failures that make it unhealthy; default 3
+	Timeout  Duration  `json:"timeout,omitempty" hcl:",nonzero"`  // time limit of one probe; default 1s
+	Grace    Duration  `json:"grace,omitempty" hcl:",nonzero"`    // time after a copy's start during which failures do not count; default 10s
+	Failures int       `json:"failures,omitempty" hcl:",nonzero"` // consecutive failures that make the copy unhealthy; default 3
 	Live     *bool     `json:"live,omitempty"`                    // whether an unhealthy copy is restarted; default true
 
 	Scheme  string            `json:"scheme,omitempty"`  // http: SchemeHTTP (the default) or SchemeHTTPS; the certificate is not verified
 	Headers map[string]string `json:"headers,omitempty"` // http: headers of the request; Host is also the TLS server name
 	Status  []int             `json:"status,omitempty"`  // http: the codes that pass; redirects are not followed; default 200 to 399
 
-	// Selects names a port that leads only to the ready copies which pass this check. The check then
-	// does not judge health. One failure ends the selection; a timeout does so after Failures in a row.
+	// Selects names a port whose connections go only to the ready copies that pass this check. The check then does not
+	// affect health. A copy stops getting connections after one failed probe, or after as many timeouts in a row as Failures
+	// says.
 	Selects string `json:"selects,omitempty"`
 }
 
-// Restart limits local restarts. The first is at once, later ones back off with
-// jitter; restarting never stops for good.
+// Restart controls how a host restarts a copy. The first restart is immediate, and later ones back off with jitter. The host
+// never gives up.
 type Restart struct {
 	Limit      int      `json:"limit,omitempty"`                      // restarts within Window before an event reports needs_human; default 5
-	Window     Duration `json:"window,omitempty" hcl:",nonzero"`      // default 10m
+	Window     Duration `json:"window,omitempty" hcl:",nonzero"`      // the period in which restarts count towards Limit; default 10m
 	BackoffMax Duration `json:"backoff_max,omitempty" hcl:",nonzero"` // the longest wait before a restart; default 1m
 	// Never makes a job start at most once in each run: it is not tried again after a failure, a reboot or the
 	// loss of its host. HCL writes it limit = 0.
@@ -203,7 +203,7 @@ const (
 // The values of Update.Order. By default, the new copy starts before the old one stops only if the app has no volumes
 // of its own.
 const (
-	OrderStartFirst = "start-first" // new copies start beside the old ones, even with volumes, if all of those are shared
+	OrderStartFirst = "start-first" // new copies start before the old ones stop; with volumes, only if all are shared
 	OrderStopFirst  = "stop-first"  // the old copy stops before its replacement starts
 )
 
@@ -211,16 +211,15 @@ const (
 type Update struct {
 	Strategy   string   `json:"strategy,omitempty"`                   // StrategyRolling (the default) or StrategyBlueGreen
 	Parallel   int      `json:"parallel,omitempty" hcl:",nonzero"`    // copies changed at a time; default 1
-	Canary     int      `json:"canary,omitempty"`                     // copies that must prove a version before the others get it
-	HealthyFor Duration `json:"healthy_for,omitempty" hcl:",nonzero"` // ready for so long before the next; default 5s
-	Deadline   Duration `json:"deadline,omitempty" hcl:",nonzero"`    // a copy not ready by then has failed; default 2m
+	Canary     int      `json:"canary,omitempty"`                     // copies that must run a new version successfully before the others get it
+	HealthyFor Duration `json:"healthy_for,omitempty" hcl:",nonzero"` // how long an updated copy must stay ready before the next is updated; default 5s
+	Deadline   Duration `json:"deadline,omitempty" hcl:",nonzero"`    // time within which an updated copy must become ready, or it has failed; default 2m
 	OnFailure  string   `json:"on_failure,omitempty"`                 // OnFailureRollback (the default), OnFailureHold or OnFailureForward
-	// MaxErrorRate fails a version whose copies answer a higher share of the requests through the
-	// ingress with 5xx: 0.05, in HCL also "5%".
+	// MaxErrorRate is the highest share of ingress requests that a new version may answer with 5xx before it counts as
+	// failed: 0.05, in HCL also "5%".
 	MaxErrorRate float64 `json:"max_error_rate,omitempty"`
 	Order        string  `json:"order,omitempty"` // OrderStartFirst or OrderStopFirst; the default depends on the volumes
-	// MinReady is the fewest ready copies that the mesh leaves when it stops one. Copies on lost
-	// hosts count as down.
+	// MinReady is how many copies must remain ready when the mesh stops a copy. Copies on lost hosts count as down.
 	MinReady int `json:"min_ready,omitempty"`
 }
 
@@ -241,7 +240,7 @@ type Disconnect struct {
 type Stop struct {
 	Signal string   `json:"signal,omitempty"`               // default SIGTERM, or that of the image
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // time from the signal to the kill; default 10s
-	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // time from leaving the service address to the signal, from 1ms; default 1s with ports, else none
+	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // wait between a copy's removal from the service address and the signal, at least 1ms; default 1s with ports, else none
 }
 
 // The modes of a reflex.
@@ -258,10 +257,10 @@ type Reflex struct {
 	For      Duration `json:"for,omitempty"`               // how long When must hold
 	ClearFor Duration `json:"clear_for,omitempty"`         // how long Clear must hold
 	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
-	Act      []Action `json:"act"`                         // the steps; required
-	Cooldown Duration `json:"cooldown,omitempty"`          // least time between two actions on one target; default 1m, or none for a single event
-	Limit    string   `json:"limit,omitempty"`             // most actions on one host; default "5/10m", and more for rules that only report or that restart exited copies
-	Scope    string   `json:"scope,omitempty"`             // the targets; default "copy:APP" in an app, else "host"
+	Act      []Action `json:"act"`                         // the actions, as steps that are tried in order; required
+	Cooldown Duration `json:"cooldown,omitempty"`          // minimum time between two actions on one target; default 1m, or none for a rule that fires on a single event
+	Limit    string   `json:"limit,omitempty"`             // rate limit of the rule's actions on one host; default "5/10m", and more for rules that only report or that restart exited copies
+	Scope    string   `json:"scope,omitempty"`             // the targets that the rule watches; default "copy:APP" in an app, else "host"
 	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
 	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it
 }

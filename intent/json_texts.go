@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// isStringExpected reports whether err is a JSON type error at a place that takes a string.
-func isStringExpected(err error) bool {
+// isStringTypeError reports whether err is a JSON type error at a place that takes a string.
+func isStringTypeError(err error) bool {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	return ok && wrong.Type == reflect.TypeFor[string]()
 }

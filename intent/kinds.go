@@ -18,42 +18,42 @@ type declarationKind interface {
 // kinds lists all kinds of declaration in the order of a Diff. Apps and reflexes have no check function here:
 // Intents.problems validates them, because it must locate their problems in a Go program's source.
 var kinds = []declarationKind{
-	kindOf[App]{
+	typedDeclarationKind[App]{
 		kind: ChangeApp, list: func(in *Intents) *[]App { return &in.Apps }, name: func(a App) string { return a.Name },
 		withDefaults: App.WithDefaults, withoutDefaults: App.withoutDefaults,
 		blank: func(a App) App {
 			return App{Name: a.Name, PerHost: a.PerHost, Singleton: a.Singleton, Schedule: a.Schedule, Once: a.Once}
 		},
 	},
-	kindOf[Reflex]{
+	typedDeclarationKind[Reflex]{
 		kind: ChangeReflex, list: func(in *Intents) *[]Reflex { return &in.Reflexes }, name: func(r Reflex) string { return r.Name },
 		withDefaults: Reflex.withDefaults, withoutDefaults: Reflex.withoutDefaults, blank: func(r Reflex) Reflex { return Reflex{Name: r.Name} },
 	},
-	kindOf[Sense]{
+	typedDeclarationKind[Sense]{
 		kind: ChangeSense, path: "senses", list: func(in *Intents) *[]Sense { return &in.Senses }, name: func(s Sense) string { return s.Name },
 		withDefaults: Sense.withDefaults, withoutDefaults: Sense.withoutDefaults, blank: func(s Sense) Sense { return Sense{Name: s.Name} }, check: Sense.problems,
 	},
-	kindOf[BackupTarget]{
+	typedDeclarationKind[BackupTarget]{
 		kind: ChangeBackupTarget, path: "backup_targets", list: func(in *Intents) *[]BackupTarget { return &in.BackupTargets },
 		name: func(t BackupTarget) string { return t.Name }, withDefaults: BackupTarget.withDefaults, withoutDefaults: BackupTarget.withoutDefaults,
 		blank: func(t BackupTarget) BackupTarget { return BackupTarget{Name: t.Name} }, check: BackupTarget.problems,
 	},
-	kindOf[Notify]{
+	typedDeclarationKind[Notify]{
 		kind: ChangeNotify, path: "notifies", list: func(in *Intents) *[]Notify { return &in.Notifies }, name: func(n Notify) string { return n.Name },
 		withDefaults: Notify.withDefaults, withoutDefaults: Notify.withoutDefaults, blank: func(n Notify) Notify { return Notify{Name: n.Name} }, check: Notify.problems,
 	},
-	kindOf[Host]{
+	typedDeclarationKind[Host]{
 		kind: ChangeHost, path: "hosts", list: func(in *Intents) *[]Host { return &in.Hosts }, name: func(h Host) string { return h.Name },
 		withDefaults: func(h Host) Host { return h }, withoutDefaults: func(h Host) Host { return h }, blank: func(h Host) Host { return Host{Name: h.Name} }, check: Host.problems,
 	},
-	kindOf[Ingress]{
+	typedDeclarationKind[Ingress]{
 		kind: ChangeIngress, single: func(in *Intents) **Ingress { return &in.Ingress }, name: func(Ingress) string { return IngressName },
 		withDefaults: Ingress.WithDefaults, withoutDefaults: Ingress.withoutDefaults, blank: func(Ingress) Ingress { return Ingress{} }, check: Ingress.problems,
 	},
 }
 
-// kindOf implements declarationKind for the declarations of type T.
-type kindOf[T any] struct {
+// typedDeclarationKind implements declarationKind for the declarations of type T.
+type typedDeclarationKind[T any] struct {
 	kind string // the value of Change.Kind
 	path string // the JSON name of the list in Intents
 	// Exactly one of list and single is set: Intents holds either a list of T, or at most one T.
@@ -62,27 +62,27 @@ type kindOf[T any] struct {
 	name   func(T) string
 
 	withDefaults, withoutDefaults func(T) T // return T with its defaults filled in, or cleared
-	blank                         func(T) T // keeps only the fields that the Change of an added declaration does not show
+	blank                         func(T) T // returns the baseline against which an added declaration is diffed
 	check                         func(T) []Problem
 }
 
-func (k kindOf[T]) all(in *Intents) []T {
+func (k typedDeclarationKind[T]) all(in *Intents) []T {
 	if k.single != nil {
 		return asList(*k.single(in))
 	}
 	return *k.list(in)
 }
 
-func (k kindOf[T]) count(in *Intents) int { return len(k.all(in)) }
+func (k typedDeclarationKind[T]) count(in *Intents) int { return len(k.all(in)) }
 
-func (k kindOf[T]) names(in *Intents, yield func(kind, name string) bool) bool {
+func (k typedDeclarationKind[T]) names(in *Intents, yield func(kind, name string) bool) bool {
 	return !slices.ContainsFunc(k.all(in), func(v T) bool { return !yield(k.kind, k.name(v)) })
 }
 
-func (k kindOf[T]) normalize(in *Intents)     { k.mapAll(in, k.withDefaults) }
-func (k kindOf[T]) clearDefaults(in *Intents) { k.mapAll(in, k.withoutDefaults) }
+func (k typedDeclarationKind[T]) normalize(in *Intents)     { k.mapAll(in, k.withDefaults) }
+func (k typedDeclarationKind[T]) clearDefaults(in *Intents) { k.mapAll(in, k.withoutDefaults) }
 
-func (k kindOf[T]) mapAll(in *Intents, f func(T) T) {
+func (k typedDeclarationKind[T]) mapAll(in *Intents, f func(T) T) {
 	if k.single != nil {
 		*k.single(in) = mapPointer(*k.single(in), f)
 	} else {
@@ -99,12 +99,12 @@ func mapSlice[T any](list []T, f func(T) T) []T {
 	return list
 }
 
-func (k kindOf[T]) diff(old, new *Intents) []Change {
-	return diffNamed(k.kind, mapSlice(k.all(old), k.withDefaults), mapSlice(k.all(new), k.withDefaults), k.name, func(v T) T { return k.withDefaults(k.blank(v)) })
+func (k typedDeclarationKind[T]) diff(old, new *Intents) []Change {
+	return diffDeclarationsByName(k.kind, mapSlice(k.all(old), k.withDefaults), mapSlice(k.all(new), k.withDefaults), k.name, func(v T) T { return k.withDefaults(k.blank(v)) })
 }
 
 // problems validates each declaration, and finds duplicate names.
-func (k kindOf[T]) problems(in *Intents) (out []Problem) {
+func (k typedDeclarationKind[T]) problems(in *Intents) (out []Problem) {
 	if k.check == nil {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (k kindOf[T]) problems(in *Intents) (out []Problem) {
 	return out
 }
 
-// Names yields the kind and the name of each declaration, as a Change has them.
+// Names yields the kind and the name of each declaration, in the form of Change.Kind and Change.Name.
 func (in Intents) Names() iter.Seq2[string, string] {
 	return func(yield func(kind, name string) bool) {
 		for _, k := range kinds {
@@ -137,8 +137,8 @@ func (in Intents) Names() iter.Seq2[string, string] {
 	}
 }
 
-// largestKindCount returns the number of declarations of the most numerous kind.
-func (in Intents) largestKindCount() (n int) {
+// maxDeclarationsPerKind returns the number of declarations of the most numerous kind.
+func (in Intents) maxDeclarationsPerKind() (n int) {
 	for _, k := range kinds {
 		n = max(n, k.count(&in))
 	}

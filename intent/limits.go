@@ -15,7 +15,7 @@ const (
 	MaxSpec       = 256 << 10 // JSON bytes of one app or reflex
 	MaxIntents    = 1 << 20   // JSON bytes of all declarations in one apply
 	MaxApps       = 1000      // apps in one apply; the same limit applies to each other kind
-	MaxCopies     = 10000     // of one app
+	MaxCopies     = 10000     // copies of one app
 	MaxName       = 63        // bytes of any name
 	MaxArgv       = 256       // words of a command
 	MaxWord       = 32 << 10  // bytes of one word or one environment value
@@ -65,8 +65,8 @@ func quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// wantOneOf returns the hint "want a, b or c" for an error message, and suggests the allowed word that was probably meant.
-func wantOneOf(word string, allowed []string) string {
+// allowedValuesHint returns the hint "want a, b or c" for an error message, and suggests the allowed word that was probably meant.
+func allowedValuesHint(word string, allowed []string) string {
 	list := strings.Join(allowed, ", ")
 	if i := strings.LastIndex(list, ", "); i >= 0 {
 		list = list[:i] + " or " + list[i+2:]
@@ -77,7 +77,7 @@ func wantOneOf(word string, allowed []string) string {
 	return "want " + list
 }
 
-// Nearest returns the entry of allowed that word is probably a typo of, or "".
+// Nearest returns the entry of allowed that is closest to word, for a "did you mean" hint. It returns "" if none is close.
 func Nearest(word string, allowed []string) string {
 	best, least := "", 3 // at most two edits
 	if len(word) > MaxName {

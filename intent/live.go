@@ -20,8 +20,8 @@ import (
 //		})
 //	}
 //
-// `ganglion apply --live` stores the program in the mesh. The leader runs it whenever a value that
-// it has read changes, and applies what it declares. The result must depend on now alone.
+// `ganglion apply --live` stores the program in the mesh. The leader runs the program whenever a value that the program has
+// read changes, and applies its declarations. They must depend only on the View argument.
 //
 // Live reads a ViewData on the standard input and prints an Output. If the declarations are
 // invalid, it prints the problems on the standard error instead and exits with status 2.
@@ -59,11 +59,11 @@ var ErrMissing = errors.New("the view lacks a value")
 // Eval runs the function of a live program once against view, for a test. It returns an error if the declarations are
 // invalid, or ErrMissing together with the output that the leader would get.
 func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
-	e := &evaluation{view: view, seenReads: map[Read]bool{}, out: Output{Reads: []Read{}}}
+	e := &liveEvaluation{view: view, seenReads: map[Read]bool{}, out: Output{Reads: []Read{}}}
 	e.mesh.live = e
 	e.run(declare)
 
-	// After a missing value, only the declarations made before it count.
+	// If the program read a value that the view lacks, only the declarations made before that read are output.
 	out := e.out
 	if len(out.Missing) == 0 {
 		out.Intents = e.mesh.intents
@@ -79,18 +79,19 @@ func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
 	return out, fmt.Errorf("%w: %s", ErrMissing, out.Missing[0])
 }
 
-// Pin names an image or package that a live program will use only in a later run. `apply --live` pushes it together
-// with those of the apps that the program declares in its first run.
+// Pin names an image or package that a live program does not use yet, but may declare in a later run. `apply --live` uploads
+// it in advance, together with the images and packages that the first run declares.
 func (m *Mesh) Pin(run Run) {
 	if m.live != nil {
-		m.live.pin(run)
+		m.live.pinImageOrPackage(run)
 	}
 }
 
-// PinSource is Pin for the Source of a File or a Volume.
+// PinSource names a local File.Source or Volume.Source that a live program may declare in a later run, so that `apply
+// --live` uploads it in advance.
 func (m *Mesh) PinSource(source string) {
 	if m.live != nil {
-		m.live.pinSource(source)
+		m.live.pinLocalFileSource(source)
 	}
 }
 
@@ -102,11 +103,11 @@ func (m *Mesh) Limits(limits LiveLimits) {
 	}
 }
 
-// evaluation holds the state of one run of a live program's function.
-type evaluation struct {
+// liveEvaluation holds the state of one run of a live program's function.
+type liveEvaluation struct {
 	view      ViewData
 	mesh      Mesh
-	out       Output // out.Intents is fixed when the first missing value is read
+	out       Output // the output so far; its Intents are frozen at the first read of a missing value
 	seenReads map[Read]bool
 
 	reasons             []string                       // the computed values that explain the next declared app
@@ -116,7 +117,7 @@ type evaluation struct {
 
 // run calls the program's function. It ignores a panic that follows a missing value, because the zero
 // that replaced the value is the likely cause, as in a division by zero.
-func (e *evaluation) run(declare func(m *Mesh, now View)) {
+func (e *liveEvaluation) run(declare func(m *Mesh, now View)) {
 	defer func() {
 		if len(e.out.Missing) > 0 {
 			_ = recover()
@@ -125,7 +126,7 @@ func (e *evaluation) run(declare func(m *Mesh, now View)) {
 	declare(&e.mesh, View{e})
 }
 
-func (e *evaluation) recordRead(r Read, known bool) {
+func (e *liveEvaluation) recordRead(r Read, known bool) {
 	if !e.seenReads[r] {
 		e.seenReads[r], e.out.Reads = true, append(e.out.Reads, r)
 	}
@@ -134,7 +135,7 @@ func (e *evaluation) recordRead(r Read, known bool) {
 	}
 }
 
-func (e *evaluation) recordMissing(r Read) {
+func (e *liveEvaluation) recordMissing(r Read) {
 	if len(e.out.Missing) == 0 {
 		e.out.Intents = e.mesh.intents
 	}
@@ -145,7 +146,7 @@ func (e *evaluation) recordMissing(r Read) {
 
 // recordReason records a computed value as the explanation for the apps that are declared next. The first value that is
 // computed after a declaration starts a new list of reasons.
-func (e *evaluation) recordReason(name string, value float64) {
+func (e *liveEvaluation) recordReason(name string, value float64) {
 	if e.declaredSinceReason {
 		e.reasons, e.declaredSinceReason = nil, false
 	}
@@ -159,13 +160,13 @@ func (e *evaluation) recordReason(name string, value float64) {
 	}
 }
 
-func (e *evaluation) recordApp(a App) {
+func (e *liveEvaluation) recordApp(a App) {
 	e.declaredSinceReason = true
 	switch {
 	case len(e.out.Missing) > 0: // the app is left out of the output, but apply must still push its image, package and files
-		e.pin(a.Run)
+		e.pinImageOrPackage(a.Run)
 		for _, source := range a.Sources() {
-			e.pinSource(source)
+			e.pinLocalFileSource(source)
 		}
 	case len(e.reasons) > 0:
 		if e.out.Because == nil {
@@ -175,19 +176,19 @@ func (e *evaluation) recordApp(a App) {
 	}
 }
 
-func (e *evaluation) pin(run Run) {
+func (e *liveEvaluation) pinImageOrPackage(run Run) {
 	if run.Source() != "" && !slices.ContainsFunc(e.out.Pins, func(p Run) bool { return p.Source() == run.Source() }) {
 		e.out.Pins = append(e.out.Pins, run)
 	}
 }
 
-func (e *evaluation) pinSource(source string) {
+func (e *liveEvaluation) pinLocalFileSource(source string) {
 	if LocalSource(source) && !slices.Contains(e.out.Sources, source) {
 		e.out.Sources = append(e.out.Sources, source)
 	}
 }
 
-func (e *evaluation) senseSamplesOn(name, host string) []Sample {
+func (e *liveEvaluation) senseSamplesOfHost(name, host string) []Sample {
 	if e.senses == nil {
 		e.senses = map[string]map[string][]Sample{}
 		for sense, samples := range e.view.Senses { // order does not matter

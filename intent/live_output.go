@@ -9,31 +9,32 @@ import (
 const (
 	MaxReads   = 2000 // entries of Reads
 	MaxPins    = 100  // images and packages of one program
-	MaxReasons = 3    // values in one entry of Because, and entries of Missing that Live prints
+	MaxReasons = 3    // values cited in one Output.Because entry; also limits Output.Missing
 )
 
-// Output is the JSON that a live program prints: all intents of its set, and the values that they depend on. The output
-// of Main is an Output too.
+// Output is the JSON that a live program prints: all its declarations, and the values of the view that they depend on. The
+// output of Main is a valid Output too.
 type Output struct {
 	Intents
-	// Reads lists the values that the program has used or looked for. If it is left out, they are
-	// all values but the time, the vitals and those that hosts measure.
+	// Reads lists the values of the view that the program has used or looked for. If it is left out, the program is assumed
+	// to read all values except the time, the vitals and the values that hosts measure.
 	Reads []Read `json:"reads"`
-	// Missing lists values that the program needs and the view lacks. The intents are then only
-	// those that do not depend on them, and nothing is removed.
+	// Missing lists values that the program needs and the view lacks. If there are any, the output holds only the
+	// declarations that do not depend on them, and the leader removes nothing.
 	Missing []Read `json:"missing,omitempty"`
 	// Because gives the reason for each app, as in "jobs_waiting was 912".
 	Because map[string]string `json:"because,omitempty"`
-	// Pins, Sources and Limits take effect only in the first run, by `apply --live`.
+	// Pins lists images and packages to upload for later runs. Pins, Sources and Limits take effect only in the program's
+	// first run, during `apply --live`.
 	Pins    []Run      `json:"pins,omitempty"`
-	Sources []string   `json:"sources,omitempty"` // of files and volumes, to be pinned
+	Sources []string   `json:"sources,omitempty"` // local sources of files and volumes, to upload for later runs
 	Limits  LiveLimits `json:"limits,omitzero"`
 }
 
 // LiveLimits restrict the changes that a live program makes without an approval. Zero means the default.
 type LiveLimits struct {
 	Changes    int      `json:"changes,omitempty"`     // the most changes in ten minutes; default 10
-	LowerAfter Duration `json:"lower_after,omitempty"` // how long the program must ask for it before a count is lowered or an app removed; default 5m
+	LowerAfter Duration `json:"lower_after,omitempty"` // how long the program must keep asking for a lower count or an app's removal before that happens; default 5m
 	MaxRemoved int      `json:"max_removed,omitempty"` // percent of the copies that one change may remove; default 50
 	// LowerWithVolumes lets the count of an app with volumes go down without an approval. The data stays.
 	LowerWithVolumes bool `json:"lower_with_volumes,omitempty"`
@@ -48,7 +49,8 @@ func (l LiveLimits) WithDefaults() LiveLimits {
 // Validate reports the limits that are out of bounds.
 func (l LiveLimits) Validate() error { return Output{Limits: l}.validate() }
 
-// Source returns the image or package of r as it is written, or "". A live program pins it under this name; see Mesh.Pin.
+// Source returns a key that identifies r's image or package as declared, or "" if r has neither. The images and packages
+// that a live program pins are recorded under this key; see Mesh.Pin.
 func (r Run) Source() string {
 	switch {
 	case r.Image != "":

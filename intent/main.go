@@ -21,7 +21,7 @@ type Mesh struct {
 	intents         Intents
 	appPositions    []string // the source position of each app's declaration, as "file:line: "
 	reflexPositions []string
-	live            *evaluation // nil outside of Live
+	live            *liveEvaluation // nil outside of Live
 
 	vars          map[string]string // the values of --var, by name
 	requestedVars []string          // the names that Var was called with
@@ -43,7 +43,7 @@ func (m *Mesh) Reflex(r Reflex) {
 	m.reflexPositions = append(m.reflexPositions, callerPosition())
 }
 
-// Sense declares a sense that reflexes can be about.
+// Sense declares a sense: a source of variables for the conditions of reflexes.
 func (m *Mesh) Sense(s Sense) { m.intents.Senses = append(m.intents.Senses, s) }
 
 // BackupTarget declares a repository for backups. Live programs may not declare one.
@@ -156,7 +156,7 @@ func decodeStrictly[T Intents | Output](data []byte, target *T, in *Intents) err
 
 	// Numbers and booleans are accepted in lists and maps of strings: quote them, and decode again.
 	err := decodeJSON(data, target, in)
-	if isStringExpected(err) {
+	if isStringTypeError(err) {
 		*target = *new(T)
 		err = decodeJSON(withQuotedScalars(data, reflect.TypeFor[T]()), target, in)
 	}
@@ -171,12 +171,12 @@ func decodeJSON[T Intents | Output](data []byte, target *T, in *Intents) error {
 		if errors.Is(err, io.EOF) {
 			err = errors.New("nothing was written")
 		}
-		return fmt.Errorf("read intents: %w%s", withoutGoTypes(err), jsonErrorPosition(data, err))
+		return fmt.Errorf("read intents: %w%s", rewordJSONTypeError(err), jsonErrorPosition(data, err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("read intents: there is more after the JSON value")
 	}
-	return checkZeros(data, *in)
+	return rejectZerosWithDefaults(data, *in)
 }
 
 // withoutZeroFractions rewrites JSON numbers such as 2.0, which Python prints for computed values, as 2. Spaces replace
@@ -196,8 +196,8 @@ func withoutZeroFractions(data []byte) []byte {
 	return out
 }
 
-// withoutGoTypes rewords the error for a value of the wrong type in the terms of JSON.
-func withoutGoTypes(err error) error {
+// rewordJSONTypeError rewords the error for a value of the wrong type in the terms of JSON.
+func rewordJSONTypeError(err error) error {
 	var wrong *json.UnmarshalTypeError
 	if !errors.As(err, &wrong) {
 		return err
@@ -233,7 +233,7 @@ func jsonErrorPosition(data []byte, err error) string {
 	return lineAndColumn(data[:min(max(offset-1, 0), int64(len(data)))])
 }
 
-// lineAndColumn formats the position of the byte that follows the text before.
+// lineAndColumn formats a position in a text as " (line L, column C)". before is all of the text up to that position.
 func lineAndColumn(before []byte) string {
 	line := bytes.Count(before, []byte("\n")) + 1
 	column := len(before) - bytes.LastIndexByte(before, '\n')

@@ -8,61 +8,61 @@ import (
 // Mirror keeps a crash-consistent replica of an app's volumes on other hosts, which are called holders. One mirror
 // covers all volumes of a copy.
 type Mirror struct {
-	Every Duration `json:"every,omitempty"`                // time between two rounds, 1s to 24h; default 1m
-	Hosts int      `json:"hosts,omitempty" hcl:",nonzero"` // how many holders, up to 3; default 1
-	// MaxPause is how long the copy may stand still for one round. Default 2s.
+	Every Duration `json:"every,omitempty"`                // time between two updates (rounds) of the mirror, 1s to 24h; default 1m
+	Hosts int      `json:"hosts,omitempty" hcl:",nonzero"` // how many hosts keep a mirror, up to 3; default 1
+	// MaxPause is how long the copy may be paused for one update of the mirror. Default 2s.
 	MaxPause Duration `json:"max_pause,omitempty"`
-	// LostAfter is how long a host must be off before another one takes its place: as a holder, or
-	// as the home if on_loss is OnLossMirror. Default 10m, which is longer than a reboot.
+	// LostAfter is how long a host that keeps a mirror must be off before another host replaces it. If on_loss is
+	// OnLossMirror, this also applies to the copy's own host. Default 10m, which is longer than a reboot.
 	LostAfter Duration `json:"lost_after,omitempty"`
-	// MaxAge is how old a mirror may have been at the loss of the home, for on_loss to take it.
-	// By default it must not have been late.
+	// MaxAge is the greatest age that a mirror may have when the copy's host is lost, for on_loss to start the copy from it.
+	// By default, the mirror's update must not have been overdue.
 	MaxAge Duration `json:"max_age,omitempty"`
 }
 
-// Backup has restic save an app's volumes, by default from their mirror.
+// Backup configures restic backups of an app's volumes. By default they are read from the volumes' mirror.
 type Backup struct {
 	To       string `json:"to"`                 // name of a backup target; required
-	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@hourly"
-	Keep     Keep   `json:"keep,omitzero"`      // the backups that stay; the defaults hold only if no field is set
-	// Files has the home save the files while the copy writes to them. It does not suit a database.
+	Schedule string `json:"schedule,omitempty"` // when backups are made, written like a job's schedule; default "@hourly"
+	Keep     Keep   `json:"keep,omitzero"`      // which backups are retained; its defaults apply only if none of its fields is set
+	// Files backs up the live files on the copy's own host, while the copy writes to them. It does not suit a database.
 	Files bool `json:"files,omitempty"`
-	// Dump has the home save the output of a command in place of the files.
+	// Dump backs up the output of a command on the copy's own host, instead of the files.
 	Dump *Dump `json:"dump,omitempty"`
-	// Verify has the mesh prove the last backup on a schedule.
+	// Verify makes the mesh test a restore of the latest backup on a schedule.
 	Verify *Verify `json:"verify,omitempty"`
 }
 
 // Verify restores the last backup into a scratch copy without a network, starts that copy, and runs the
 // app's checks.
 type Verify struct {
-	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@weekly"
-	// Command runs beside the scratch copy after the checks, as those of Dump do, and must exit with 0.
+	Schedule string `json:"schedule,omitempty"` // when the restore is tested, written like a job's schedule; default "@weekly"
+	// Command runs beside the restored scratch copy after the checks, like the commands of a dump, and must exit with 0.
 	Command []string `json:"command,omitempty"`
 	// FilesOnly only restores and compares the files. It suits an app that cannot start without a network.
 	FilesOnly bool `json:"files_only,omitempty"`
 }
 
-// Dump holds two commands, which run beside a copy as those of ganglion exec do. Each is an argv
-// without a shell and without placeholders.
+// Dump holds the commands that export and import a copy's data. They run beside the copy, as with ganglion exec. Each is an
+// argv without a shell and without placeholders.
 type Dump struct {
 	Command []string `json:"command"` // writes the data to its standard output, and exits with 0
-	// Restore reads that output from its standard input, into a copy that has started on empty volumes.
+	// Restore is the command that loads a dump from its standard input into a copy that has started with empty volumes.
 	Restore []string `json:"restore"`
 }
 
 // AtHome reports whether the backup is made on the copy's own host (its home), and not from a mirror.
 func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
 
-// Keep is the retention policy for backups. It keeps the newest ones, and one for each of so many hours, days, weeks,
-// months and years that have a backup.
+// Keep is the retention policy for backups, as in restic. It retains the newest backups, and one backup each for a number of
+// hours, days, weeks, months and years. Periods without a backup are not counted.
 type Keep struct {
-	Last    int `json:"last,omitempty" hcl:",nonzero"`    // so many of the newest; default 10
-	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // one each for so many hours; default 24
-	Daily   int `json:"daily,omitempty" hcl:",nonzero"`   // default 14
-	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`  // default 8
-	Monthly int `json:"monthly,omitempty" hcl:",nonzero"` // default 12
-	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // default: none
+	Last    int `json:"last,omitempty" hcl:",nonzero"`    // how many of the newest backups are retained; default 10
+	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // how many hourly backups are retained; default 24
+	Daily   int `json:"daily,omitempty" hcl:",nonzero"`   // how many daily backups are retained; default 14
+	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`  // how many weekly backups are retained; default 8
+	Monthly int `json:"monthly,omitempty" hcl:",nonzero"` // how many monthly backups are retained; default 12
+	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // how many yearly backups are retained; default: none
 }
 
 // DefaultKeep returns the retention policy of a backup that declares none.
@@ -76,15 +76,15 @@ func (k Keep) Covers(other Keep) bool {
 
 // The bounds of mirrors and backups.
 const (
-	MaxMirrors = 3 // holders of one copy
+	MaxMirrors = 3 // hosts that keep a mirror of one copy's data
 
 	defaultBackupSchedule = "@hourly"
 	defaultVerifySchedule = "@weekly"
 	maxKeep               = 10_000
 )
 
-// Mirror returns the mirror of the app's volumes, with its defaults. If the app declares no mirror, but a backup that
-// reads from one, the result is an hourly mirror.
+// Mirror returns the mirror settings of the app's volumes, with defaults. If the app declares no mirror, but has a backup
+// that is read from a mirror, it gets an implicit hourly mirror.
 func (a App) Mirror() (m Mirror, ok bool) {
 	for _, v := range a.Volumes { // all volumes that declare a mirror declare the same one
 		if v.Mirror != nil {
@@ -157,7 +157,7 @@ func mapPointer[T any](p *T, f func(T) T) *T {
 	return new(f(*p))
 }
 
-// checkMirrors validates the mirror and the backup of an app that has its defaults.
+// checkMirrors validates the mirror and backup settings of the app's volumes. The app's defaults must already be filled in.
 func (a App) checkMirrors(f field) {
 	var mirrored, backedUp string // the names of the first volume with a mirror, and of the first with a backup
 	_, hasMirror := a.Mirror()
@@ -178,7 +178,7 @@ func (a App) checkMirrors(f field) {
 			backedUp = name
 			v.Backup.check(at.at("backup"))
 			a.checkDump(at.at("backup.dump"), *v.Backup)
-			a.checkVerify(at.at("backup.verify"), v.Backup.Verify)
+			a.checkBackupVerification(at.at("backup.verify"), v.Backup.Verify)
 		case !reflect.DeepEqual(v.Backup, a.Volumes[backedUp].Backup):
 			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(backedUp))
 		}
@@ -245,11 +245,11 @@ func (a App) checkDump(f field, b Backup) {
 	} else if why := a.WhyNoDump(); why != "" {
 		f.fail("%s; remove dump to back up the mirror", why)
 	}
-	a.checkCommandBeside(f.at("command"), "a dump", b.Dump.Command)
-	a.checkCommandBeside(f.at("restore"), "a dump", b.Dump.Restore)
+	a.checkBackupCommand(f.at("command"), "a dump", b.Dump.Command)
+	a.checkBackupCommand(f.at("restore"), "a dump", b.Dump.Restore)
 }
 
-func (a App) checkVerify(f field, v *Verify) {
+func (a App) checkBackupVerification(f field, v *Verify) {
 	if v == nil {
 		return
 	}
@@ -259,12 +259,12 @@ func (a App) checkVerify(f field, v *Verify) {
 	case v.FilesOnly:
 		f.at("command").fail("with files_only no copy starts that could run it; remove one")
 	default:
-		a.checkCommandBeside(f.at("command"), "a proof", v.Command)
+		a.checkBackupCommand(f.at("command"), "a proof", v.Command)
 	}
 }
 
-// checkCommandBeside validates a dump, restore or verify command, which runs beside a copy. purpose names it in messages.
-func (a App) checkCommandBeside(f field, purpose string, argv []string) {
+// checkBackupCommand validates a dump, restore or verify command, which runs beside a copy. purpose names it in messages.
+func (a App) checkBackupCommand(f field, purpose string, argv []string) {
 	for i, word := range argv {
 		if names, _ := Placeholders(word); len(names) > 0 {
 			f.item(i).fail("${%s}: %s has no placeholders; use the copy's environment, as in [\"sh\", \"-c\", \"cat $STATE_DIR/db\"]", names[0], purpose)

@@ -15,7 +15,7 @@ import (
 type Mount struct {
 	Host     string `json:"host"`                // an absolute path on the host
 	ReadOnly bool   `json:"read_only,omitempty"` // the copy cannot write there
-	Optional bool   `json:"optional,omitempty"`  // a host that lacks it runs the copy without it
+	Optional bool   `json:"optional,omitempty"`  // if a host lacks the path, the copy runs there without the mount
 }
 
 // MaxMounts is how many paths of the host an app may mount.
@@ -41,7 +41,7 @@ func normalizeMounts(mounts map[string]Mount) map[string]Mount {
 	return out
 }
 
-// checkMounts validates the mounts of an app with its defaults.
+// checkMounts validates the app's bind mounts. The app's defaults must already be filled in.
 func (a App) checkMounts(f field) {
 	if len(a.Mounts) > MaxMounts {
 		f.fail("%d mounts; at most %d are allowed; mount a directory above several of them", len(a.Mounts), MaxMounts)

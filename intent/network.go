@@ -18,13 +18,14 @@ const (
 	NetworkNone = "none" // the copy has a network namespace with loopback alone
 )
 
-// Network is an app's membership of a network. Its key in App.Networks is the name of the network
-// within the set. Apps with NetworkOwn reach each other, also by name, if they have a network in common.
+// Network is an app's membership of a network. Its key in App.Networks is the network's name, which is local to the set of
+// apps. Apps with NetworkOwn reach each other, also by name, if they have a network in common.
 type Network struct {
 	Aliases []string `json:"aliases,omitempty"` // more names of the app in this network
-	// Internal keeps a copy from connecting outside of its networks, if all of them are internal.
+	// Internal marks the network as internal. A copy whose networks are all internal cannot connect to anything outside of
+	// them.
 	Internal bool `json:"internal,omitempty"`
-	// External makes the name one of the mesh, so that apps of other sets can join the network.
+	// External makes the network's name mesh-wide, so that apps of other sets can join the network.
 	External bool `json:"external,omitempty"`
 }
 
@@ -36,7 +37,7 @@ const HostGateway = "host-gateway"
 
 // Limits of the ports of an app with NetworkOwn.
 const (
-	MaxOwnPorts  = 128     // replaces MaxPorts, which voters of earlier releases still enforce
+	MaxOwnPorts  = 128     // ports of an app with NetworkOwn; voters of older releases enforce MaxPorts instead
 	MaxPortCount = 1 << 15 // port numbers in all ranges of one app
 )
 
@@ -60,10 +61,10 @@ func (p Port) Published() netip.AddrPort {
 	return at
 }
 
-// Numbers returns how many consecutive numbers the port has.
+// Numbers returns how many consecutive port numbers p covers: Count for a range, and otherwise 1.
 func (p Port) Numbers() int { return max(p.Count, 1) }
 
-// PublishedText returns Publish, with the last number of a range: "10000-10100".
+// PublishedText formats Publish for display. A range includes its last port number, as in "10000-10100".
 func (p Port) PublishedText() string {
 	if at := p.Published(); at.IsValid() && p.Count > 1 {
 		return fmt.Sprintf("%s-%d", p.Publish, int(at.Port())+p.Count-1)
@@ -91,7 +92,8 @@ func (h *HostPort) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*string)(h))
 }
 
-// HostPortOf returns the shortest form of a result of Port.Published.
+// HostPortOf formats an address and port as a HostPort, leaving out the address 0.0.0.0. It is the inverse of
+// Port.Published.
 func HostPortOf(at netip.AddrPort) HostPort {
 	switch {
 	case !at.IsValid():
@@ -116,10 +118,10 @@ var (
 	dockerRange = lazyregexp.New(`(^|:)[0-9]+-[0-9]+`)
 )
 
-// checkNetwork validates the ports of an app against its network.
-func (a App) checkNetwork(f field) {
+// checkPortsAgainstNetwork validates the ports of an app against its network.
+func (a App) checkPortsAgainstNetwork(f field) {
 	if len(a.Ports) > a.Run.maxPorts() {
-		return // checkPorts refuses them
+		return // checkPorts reports that there are too many ports
 	}
 
 	names, inRanges := sortedKeys(a.Ports), 0

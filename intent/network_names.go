@@ -11,7 +11,7 @@ import (
 // Limits of the networks and names of an app.
 const (
 	MaxNetworks   = 32
-	MaxAliases    = 64 // in one network
+	MaxAliases    = 64 // aliases of an app in one network
 	MaxExtraHosts = 256
 	MaxDNS        = 8
 
@@ -47,8 +47,8 @@ func (f field) requireOwnNetwork(r Run, setting string) {
 	}
 }
 
-// checkNames validates the app's DNS settings: its service name, networks, aliases, extra hosts and DNS servers.
-func (a App) checkNames(f field) {
+// checkDNSSettings validates the app's DNS settings: its service name, networks, aliases, extra hosts and DNS servers.
+func (a App) checkDNSSettings(f field) {
 	if a.Service != "" {
 		f.at("service").checkNetworkName(a.Service)
 	}

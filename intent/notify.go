@@ -14,22 +14,22 @@ type Notify struct {
 	Name string `json:"name" hcl:",label"`
 	// URL is the address of the webhook.
 	URL       string `json:"url,omitempty"`
-	URLSecret string `json:"url_secret,omitempty"` // in place of URL: the name of a secret that holds it
-	// Format is the form of a message. By default the address decides.
+	URLSecret string `json:"url_secret,omitempty"` // the name of a secret that holds the webhook's address, as an alternative to URL
+	// Format is the format of the messages. The default depends on the host name in the webhook's address.
 	Format NotifyFormat `json:"format,omitempty"`
 	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a trouble lasts before it is sent; default 2m
-	Level  string       `json:"level,omitempty"`                // the lowest that is sent: NotifyCritical (the default) or NotifyWarning
+	Level  string       `json:"level,omitempty"`                // the lowest severity that is sent: NotifyCritical (the default) or NotifyWarning
 
-	// Heartbeat has the mesh call the address at this interval while it has no trouble to send. It
-	// then sends no messages.
+	// Heartbeat makes the webhook a dead man's switch: the mesh calls it at this interval while there is no trouble to
+	// report, and sends no messages about troubles.
 	Heartbeat Duration `json:"heartbeat,omitempty" hcl:",nonzero"`
-	// Body replaces Format. It is JSON or plain text with placeholders.
+	// Body is a template for the request body, as an alternative to Format. It is JSON or plain text with placeholders.
 	Body      string `json:"body,omitempty"`
-	AllowHTTP bool   `json:"allow_http,omitempty"` // the address may be plain HTTP to another host
+	AllowHTTP bool   `json:"allow_http,omitempty"` // allows a plain HTTP address even if it is on another host
 
 	// HeadersSecret is the name of a secret with headers to send, one "Name: value" in each line.
 	HeadersSecret string `json:"headers_secret,omitempty"`
-	// OnlySet limits it to the troubles of the apps in its set, and their causes.
+	// OnlySet sends only the troubles of the apps in the same set as this declaration, and their causes.
 	OnlySet bool `json:"only_set,omitempty"`
 }
 
@@ -58,8 +58,8 @@ const (
 	maxHeartbeat       = Duration(24 * time.Hour)
 )
 
-// Webhook returns the address to post to. secret is the value of URLSecret, if that is set. Such an
-// address may have a user and a password, and an error quotes no part of it.
+// Webhook returns the URL to post to. If URLSecret is set, secret is that secret's value, and holds the URL. A URL from a
+// secret may contain a user and a password, so errors quote no part of it.
 func (n Notify) Webhook(secret string) (*url.URL, error) {
 	if n.URLSecret == "" {
 		return n.parseURL(n.URL)
@@ -117,7 +117,7 @@ func (n Notify) withoutDefaults() Notify {
 	return n
 }
 
-// Validate returns the problems of one declaration; the paths are relative to it.
+// Validate returns the problems of one notify declaration. Their field paths are relative to the declaration.
 func (n Notify) Validate() error { return asError(n.problems()) }
 
 func (n Notify) problems() []Problem {

@@ -10,12 +10,12 @@ import (
 // The placeholders in the body of a Notify.
 const (
 	PlaceholderNotifyText  = "notify.text"  // the whole message
-	PlaceholderNotifyTitle = "notify.title" // its first line
+	PlaceholderNotifyTitle = "notify.title" // the first line of the message
 	PlaceholderNotifyState = "notify.state" // critical, warning, resolved, test or alive
 	PlaceholderNotifyMesh  = "notify.mesh"
 )
 
-// CheckNotifyPlaceholder is CheckPlaceholder for the body of a Notify.
+// CheckNotifyPlaceholder returns an error unless ${name} is a valid placeholder in Notify.Body.
 func CheckNotifyPlaceholder(name string) error {
 	names := []string{PlaceholderNotifyText, PlaceholderNotifyTitle, PlaceholderNotifyState, PlaceholderNotifyMesh}
 	if slices.Contains(names, name) {
@@ -47,7 +47,7 @@ func (n Notify) checkBody(f field) {
 		f.fail("want at most %d bytes", MaxText)
 		return
 	}
-	sample, err := expand(n.Body, CheckNotifyPlaceholder, func(string) (string, error) { return "x", nil }) // a bare x is valid JSON only inside a string
+	sample, err := expand(n.Body, CheckNotifyPlaceholder, func(string) (string, error) { return "x", nil }) // with x as the value, a placeholder outside of a string makes the JSON invalid
 	if f.failIf(err); err == nil && n.JSONBody() {
 		if err := json.Unmarshal([]byte(sample), new(json.RawMessage)); err != nil {
 			f.fail("it begins like JSON, and is none: %v; a placeholder stands within a string", err)

@@ -10,7 +10,7 @@ import (
 // MaxPeers limits the copies of an app with Port.Peers, because each such copy uses up a service address.
 const MaxPeers = 100
 
-// CopySelf replaces the copy number in a reference to mean the copy that resolves it: ${app.db.self.pg}.
+// CopySelf stands in place of a copy number in a reference, as in ${app.db.self.pg}. Each copy then gets its own address.
 const CopySelf = "self"
 
 // CopyRef refers to one copy of an app. A copy has an address of its own only for ports that set Port.Peers.
@@ -25,10 +25,10 @@ func (r AppRef) Self() CopyRef { return CopyRef{r.Name(), CopySelf} }
 // Addr returns the placeholder for the copy's address of a port, as HOST:PORT.
 func (r CopyRef) Addr(port string) string { return Reference{r.app, r.copy + "." + port}.String() }
 
-// Host returns the placeholder for the IP address in Addr.
+// Host returns the placeholder for the IP address of the copy's port, without the port number.
 func (r CopyRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
 
-// Port returns the placeholder for the port number in Addr.
+// Port returns the placeholder for the number of the copy's port, without the IP address.
 func (r CopyRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
 
 // Split splits r.Port into a copy number and a port name. number is CopySelf, decimal, or empty for the app's service
@@ -40,7 +40,7 @@ func (r Reference) Split() (number, port string) {
 	return "", r.Port
 }
 
-// For returns r with the number n in place of CopySelf.
+// For returns the reference as copy n resolves it: the copy number "self" is replaced by n.
 func (r Reference) For(n int) Reference {
 	if number, port := r.Split(); number == CopySelf {
 		r.Port = strconv.Itoa(n) + "." + port
@@ -54,7 +54,7 @@ func isCopyNumber(s string) bool {
 	return s == CopySelf || err == nil && n >= 0 && strconv.Itoa(n) == s
 }
 
-// HasPeers reports whether each copy of a has an address of its own.
+// HasPeers reports whether a port of the app sets Port.Peers, so that each copy has an address of its own.
 func (a App) HasPeers() bool {
 	for _, p := range a.Ports {
 		if p.Peers {
@@ -64,8 +64,9 @@ func (a App) HasPeers() bool {
 	return false
 }
 
-// DumpPort returns the port that selects which copy of an app with peers makes and loads the app's single dump. That is
-// the port of the first check with Selects. It returns "" if the app has no dump, or one dump for each copy.
+// DumpPort returns the port that the app's first check with Check.Selects names. An app with Port.Peers and such a check has
+// a single dump, which the copy selected for that port makes and loads. DumpPort returns "" if the app has no dump, or one
+// dump for each copy.
 func (a App) DumpPort() string {
 	if b, _ := a.Backup(); b.Dump == nil || !a.HasPeers() {
 		return ""
@@ -78,8 +79,8 @@ func (a App) DumpPort() string {
 	return ""
 }
 
-// Quorum returns how many copies an app with peers needs to work, which is update.min_ready. It
-// returns 0 for any other app.
+// Quorum returns how many ready copies a clustered app (one with Port.Peers) needs in order to work, which is
+// update.min_ready. It returns 0 for any other app.
 func (a App) Quorum() int {
 	if !a.HasPeers() || a.Copies() == 0 {
 		return 0
@@ -87,7 +88,8 @@ func (a App) Quorum() int {
 	return a.Update.MinReady
 }
 
-// Provides reports whether the app has the port, and the copy if any, that ref names.
+// Provides reports whether the app has the port that ref names. If ref names one copy, that copy must also exist and have
+// its own address.
 func (a App) Provides(ref Reference) bool {
 	number, port := ref.Split()
 	p, ok := a.Ports[port]
@@ -95,7 +97,8 @@ func (a App) Provides(ref Reference) bool {
 	return ok && (number == "" || p.Peers && (n < a.Copies() || a.Copies() == 0))
 }
 
-// ListenPorts returns the ports that a copy listens on: those without Of. The map is read-only.
+// ListenPorts returns the ports that a copy listens on. It leaves out those that only forward to another port (Port.Of). The
+// map is read-only.
 func (a App) ListenPorts() map[string]Port {
 	for _, p := range a.Ports {
 		if p.Of != "" {
@@ -118,17 +121,17 @@ func (a App) SelectedPorts() (names []string) {
 	return names
 }
 
-// checkPeers validates the ports with Peers or Of.
-func (a App) checkPeers(f field) {
+// checkPeerAndForwardPorts validates the ports that set Port.Peers or Port.Of.
+func (a App) checkPeerAndForwardPorts(f field) {
 	if len(a.Ports) > a.Run.maxPorts() {
-		return // checkPorts refuses them
+		return // checkPorts reports that there are too many ports
 	}
 
 	for _, name := range sortedKeys(a.Ports) {
 		p, at := a.Ports[name], f.key(name)
 		switch peers := at.at("peers"); {
 		case p.Of != "":
-			a.checkPortOf(at, name)
+			a.checkForwardingPort(at, name)
 		case !p.Peers:
 		case a.Kind() != KindReplicated:
 			peers.fail("the copies of an app with %s have no fixed numbers; use count", a.Kind())
@@ -142,13 +145,13 @@ func (a App) checkPeers(f field) {
 	}
 }
 
-func (a App) checkPortOf(f field, name string) {
+func (a App) checkForwardingPort(f field, name string) {
 	p, listens := a.Ports[name], a.ListenPorts()
 	switch base, known := listens[p.Of]; {
 	case len(listens) == 0:
 		f.at("of").fail("the app declares no port to listen on; add one, and name it here")
 	case !known:
-		f.at("of").fail("%s is not a port that the app listens on: %s", quote(p.Of), wantOneOf(p.Of, sortedKeys(listens)))
+		f.at("of").fail("%s is not a port that the app listens on: %s", quote(p.Of), allowedValuesHint(p.Of, sortedKeys(listens)))
 	case p.Static != 0:
 		f.at("static").fail("the copies listen on port %s; for the number at the service address, write service = %d", quote(p.Of), p.Static)
 	case p.Peers || p.Scrape != "":
@@ -160,8 +163,8 @@ func (a App) checkPortOf(f field, name string) {
 	}
 }
 
-// checkSelects validates a check with Selects.
-func (c Check) checkSelects(f field, a App) {
+// checkSelectedPort validates a check that chooses the copies behind a port (Check.Selects).
+func (c Check) checkSelectedPort(f field, a App) {
 	all := a.SelectedPorts()
 	switch p, known := a.Ports[c.Selects]; {
 	case c.Type == CheckProcess || c.Type == CheckSmoke:

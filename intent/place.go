@@ -31,8 +31,8 @@ func (p Place) HostRule() string {
 	return ""
 }
 
-// checkNames validates the names of hosts and apps in p. app is the name of the app that p belongs to.
-func (p Place) checkNames(f field, app string) {
+// checkHostAndAppNames validates the names of hosts and apps in p. app is the name of the app that p belongs to.
+func (p Place) checkHostAndAppNames(f field, app string) {
 	names := func(f field, list []string, most int) {
 		if len(list) > most {
 			f.fail("%d names; at most %d are allowed", len(list), most)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// The placeholders without a parameter, and PortPlaceholder, which is followed by the name of a port. SecretPlaceholder
-// and AppPlaceholder are further prefixes.
+// The names of placeholders. PortPlaceholder is a prefix, which the name of a port follows. The prefixes SecretPlaceholder
+// and AppPlaceholder are declared elsewhere.
 const (
 	PlaceholderCopy     = "copy.n"
 	PlaceholderHostName = "host.name"
@@ -24,7 +24,7 @@ const LiteralOpen = "${$}{"
 // Literal escapes each "${" in s, so that Expand returns s unchanged: Literal("echo ${HOME:-/tmp}").
 func Literal(s string) string { return strings.ReplaceAll(s, "${", LiteralOpen) }
 
-// HasLiteral reports whether any field of the app contains LiteralOpen.
+// HasLiteral reports whether any field of the app contains an escaped "${" (LiteralOpen).
 func (a App) HasLiteral() bool {
 	data, _ := json.Marshal(a) // a valid app always marshals
 	return bytes.Contains(data, []byte(LiteralOpen))

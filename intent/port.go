@@ -11,14 +11,14 @@ import (
 // Port is a named port of a copy.
 type Port struct {
 	Static   int      `json:"static,omitempty" hcl:",nonzero"`  // the number that the copy listens on; default: any free one
-	Service  int      `json:"service,omitempty" hcl:",nonzero"` // the number at the app's service address; default: the mesh chooses
+	Service  int      `json:"service,omitempty" hcl:",nonzero"` // the port number at the app's service address; default: the mesh chooses
 	Protocol string   `json:"protocol,omitempty"`               // "tcp" (the default), "udp" or "tcp+udp"
 	Scrape   string   `json:"scrape,omitempty"`                 // the HTTP path at which Prometheus reads metrics, without a query
-	Publish  HostPort `json:"publish,omitempty"`                // with an own network, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
-	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // with Publish, so many consecutive ports from Static and Publish on; default 1
-	Local    bool     `json:"local,omitempty"`                  // with Publish, only hosts with a copy answer, so copies see the client's address
+	Publish  HostPort `json:"publish,omitempty"`                // for an app with its own network, the host port that forwards to this port: 8080 or 127.0.0.1:8080
+	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // the size of a published port range that begins at Static and Publish; default 1
+	Local    bool     `json:"local,omitempty"`                  // only hosts that run a copy answer on the published port, so copies see the client's address
 	Peers    bool     `json:"peers,omitempty"`                  // each copy also has an address of its own with this port, which works before the copy is ready
-	Of       string   `json:"of,omitempty"`                     // the port at which the copies take this port's connections; a check must select them
+	Of       string   `json:"of,omitempty"`                     // another port of the app, to which this port forwards; a check must select the copies that get the connections
 }
 
 // The protocols of a port.
@@ -60,9 +60,9 @@ func normalizePorts(ports map[string]Port) map[string]Port {
 	})
 }
 
-// WithPortsOf returns a with the ports of made, another version of the app. Service numbers, scrape paths and
-// published ports are not versioned, so they stay as in a. If a or made has no network of its own, the published
-// ports and the networks come from made. Routes are adjusted to the ports of made.
+// WithPortsOf returns the app with the ports of another of its versions, the argument made. The app keeps its current
+// service numbers, scrape paths and published ports, because they are not versioned. If either version has no network of its
+// own, the published ports and the networks also come from the other version. Routes are adjusted to the new ports.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
@@ -73,7 +73,7 @@ func (a App) WithPortsOf(made App) App {
 				}
 			}
 		}
-		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // the scrape path from a may not suit this version's port
+		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // the current scrape path may not suit the other version's port
 			p.Scrape = ""
 		}
 	})
@@ -88,7 +88,7 @@ func (a App) WithPortsOf(made App) App {
 	if a.HasPeers() && (a.Update.Strategy == StrategyBlueGreen || a.Update.Order == OrderStartFirst) {
 		a.Update.Strategy, a.Update.Order = StrategyRolling, ""
 	}
-	a.Routes = a.routesForPortsOf(made)
+	a.Routes = a.routesAdaptedToPorts(made)
 	return a
 }
 

@@ -28,16 +28,16 @@ func (r AppRef) Name() string { return string(r) }
 // Addr returns the placeholder for the service address of a port, as HOST:PORT.
 func (r AppRef) Addr(port string) string { return Reference{r.Name(), port}.String() }
 
-// Host returns the placeholder for the IP address in Addr.
+// Host returns the placeholder for the IP address of a port's service address, without the port number.
 func (r AppRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
 
-// Port returns the placeholder for the port number in Addr.
+// Port returns the placeholder for the port number of a port's service address, without the IP address.
 func (r AppRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
 
 // Reference names a port of an app.
 type Reference struct {
 	App  string `json:"app"`
-	Port string `json:"port"` // "0.pg" names the port of one copy; see Split
+	Port string `json:"port"` // name of the port, or "0.pg" for port pg of copy 0; see Split
 }
 
 // String returns the placeholder: ${app.db.pg}.
@@ -70,8 +70,8 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	return Reference{app, ofCopy + port}, part, true
 }
 
-// References returns the references in the command, environment and checks of a, sorted and
-// without duplicates.
+// References returns the ${app.…} references in the app's command, environment, files and checks, sorted and without
+// duplicates.
 func (a App) References() []Reference {
 	var refs []Reference
 	a.eachReference(func(_ field, ref Reference) { refs = append(refs, ref) }, field{})
@@ -79,7 +79,8 @@ func (a App) References() []Reference {
 	return slices.Compact(refs)
 }
 
-// eachReference calls found for each reference in the app, with the field below f that contains it.
+// eachReference calls found for each ${app.…} reference in the app, with the field that contains the reference. f is the
+// path of the app itself.
 func (a App) eachReference(found func(field, Reference), f field) {
 	a.eachPlaceholder(AppPlaceholder, f, func(at field, name string) {
 		if ref, _, ok := ParseReference(name); ok {
@@ -88,8 +89,8 @@ func (a App) eachReference(found func(field, Reference), f field) {
 	})
 }
 
-// eachPlaceholder calls found for each of the app's placeholders that begins with prefix, with the field below f that
-// contains it.
+// eachPlaceholder calls found for each of the app's placeholders that begins with prefix, with the field that contains the
+// placeholder. f is the path of the app itself.
 func (a App) eachPlaceholder(prefix string, f field, found func(at field, name string)) {
 	opening := "${" + prefix
 	scan := func(s string, at func() field) {
@@ -128,22 +129,22 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 	}
 }
 
-// CheckDependencies returns the problems of the references, After lists and groups of apps as a *ValidationError, or
-// nil. declared holds every app of the mesh by name, including those in apps.
+// CheckDependencies validates how apps depend on other apps: through references, App.After and groups. It returns a
+// *ValidationError, or nil. declared holds every app of the mesh by name, including those in apps.
 func CheckDependencies(apps []App, declared map[string]App) error {
 	var out []Problem
 	deps := dependencyChecker{declared: declared, hasAllApps: true}
 	for i, a := range apps {
 		out = append(out, withPathPrefix(appPath(i, a), deps.problems(a))...)
 	}
-	return asError(append(out, deps.problemsOfOtherMembers(apps)...))
+	return asError(append(out, deps.otherGroupMemberProblems(apps)...))
 }
 
 // dependencyChecker validates apps against the other apps that they name.
 type dependencyChecker struct {
 	declared     map[string]App
-	hasAllApps   bool            // declared holds all apps of the mesh, so an app that is missing from it does not exist
-	acyclic      map[string]bool // apps from which no chain of After leads into a cycle
+	hasAllApps   bool            // the declared map covers the whole mesh, so an app missing from it does not exist
+	acyclic      map[string]bool // apps whose After dependencies findCycle has already searched
 	hintSearches int             // how many searches for a similar name were made
 
 	groupOfApp map[string]*groupRules // the group of each app, by name; built by groupsByApp
@@ -168,7 +169,7 @@ func (d *dependencyChecker) problems(a App) []Problem {
 		case len(other.Ports) == 0:
 			f.fail("%v: app %s declares no port; add port %q {} to it", ref, ref.App, port)
 		default:
-			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), wantOneOf(port, sortedKeys(other.Ports)))
+			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), allowedValuesHint(port, sortedKeys(other.Ports)))
 		}
 	}, s.root())
 
@@ -231,7 +232,7 @@ func (a App) AfterLimit() Duration {
 	return cmp.Or(a.AfterTimeout, min(defaultAfterTimeout, a.WithDefaults().Update.Deadline/2))
 }
 
-func (a App) checkAfter(f field) {
+func (a App) checkStartDependencies(f field) {
 	after, timeout := f.at("after"), f.at("after_timeout")
 	if len(a.After) > MaxAfter {
 		after.fail("%d apps; at most %d are allowed", len(a.After), MaxAfter)

@@ -22,7 +22,7 @@ const Unlimited = math.MaxUint64
 
 // Ulimit is an entry of Run.Ulimits, in the units of setrlimit(2).
 type Ulimit struct {
-	Resource int    `json:"resource"` // its number in Linux
+	Resource int    `json:"resource"` // the resource's RLIMIT_* number in Linux
 	Soft     uint64 `json:"soft"`
 	Hard     uint64 `json:"hard"`
 }
@@ -31,7 +31,7 @@ type Ulimit struct {
 func ParseUlimit(name, value string) (Ulimit, error) {
 	u := Ulimit{Resource: slices.Index(ulimits, name)}
 	if u.Resource < 0 {
-		return u, fmt.Errorf("%s is not a resource: %s", quote(name), wantOneOf(name, ulimits))
+		return u, fmt.Errorf("%s is not a resource: %s", quote(name), allowedValuesHint(name, ulimits))
 	}
 
 	soft, hard, both := strings.Cut(value, ":")
@@ -58,7 +58,8 @@ func parseUlimitValue(s string) (n uint64, ok bool) {
 	return n, err == nil
 }
 
-// RaisesPriority reports whether ulimits, as in Run.Ulimits, let a copy take CPU time from the agent.
+// RaisesPriority reports whether the Run.Ulimits given let a copy raise its scheduling priority, and so take CPU time from
+// the agent.
 func RaisesPriority(ulimits map[string]string) bool {
 	rtprio, err := ParseUlimit("rtprio", ulimits["rtprio"])
 	if err == nil && rtprio.Hard > 0 {

@@ -24,14 +24,14 @@ const (
 
 // Route sends the HTTP requests for a DNS name and a path to the ready copies of an app. It is not part of the app's version.
 type Route struct {
-	Name string `json:"name" hcl:",label"` // app.example.com, or *.example.com for one more label
-	Path string `json:"path,omitempty"`    // a prefix of whole segments; default /
+	Name string `json:"name" hcl:",label"` // a DNS name such as app.example.com, or *.example.com, where * matches one label
+	Path string `json:"path,omitempty"`    // a prefix of the URL path, matched by whole segments; default /
 	Port string `json:"port,omitempty"`    // name of a port; default: the only one
 	// TLS is TLSAuto, TLSMesh, TLSOff, or the name of a secret with a certificate chain and its key
 	// in PEM. The default is TLSMesh for a private name, and else TLSAuto.
 	TLS string `json:"tls,omitempty"`
 
-	Clients  Clients `json:"clients,omitempty"`  // the only addresses and networks that it serves; others get 403
+	Clients  Clients `json:"clients,omitempty"`  // the only client addresses and networks that the route serves; others get 403
 	Redirect string  `json:"redirect,omitempty"` // a DNS name to which each request is redirected
 	Sticky   bool    `json:"sticky,omitempty"`   // a cookie keeps a client with one copy
 }
@@ -95,9 +95,10 @@ func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
 	return routes
 }
 
-// routesForPortsOf returns a's routes, adjusted to the ports of source, another version of the app. If source lacks a
-// route's port, the route gets the port that it had in source, or else the only port, or is left out.
-func (a App) routesForPortsOf(source App) (routes []Route) {
+// routesAdaptedToPorts returns the app's routes, adjusted to the ports of source, another version of the app. If source lacks a
+// route's port, the route gets the port that it had in source, or else source's only port. A route that still has no port is
+// dropped, unless it is a redirect.
+func (a App) routesAdaptedToPorts(source App) (routes []Route) {
 	for _, r := range a.Routes {
 		if p, ok := source.Ports[r.Port]; !ok || !p.TCP() {
 			r.Port = onlyPort(source.Ports)
@@ -140,7 +141,7 @@ func checkDNSName(name string) error {
 	return nil
 }
 
-// checkRoutes validates the routes of an app with defaults.
+// checkRoutes validates the app's routes. The app's defaults must already be filled in.
 func (a App) checkRoutes(f field) {
 	if rate := a.Update.MaxErrorRate; !(rate >= 0 && rate < 1) {
 		f.at("update.max_error_rate").fail("%v is not a share below 1; for five requests in a hundred, write 0.05 or \"5%%\"", rate)
@@ -199,20 +200,20 @@ func (r Route) check(f field, a App) {
 	p, known := a.Ports[r.Port]
 	switch {
 	case r.Redirect != "" && r.Port == "":
-	case len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose one
+	case len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose a port once it is resolved
 	case len(a.Ports) == 0:
 		port.fail("the route needs a port, but the app declares none; add port \"http\" {}")
 	case r.Port == "":
 		port.fail("the app has %d ports; name the one that gets the requests: %s", len(a.Ports), strings.Join(sortedKeys(a.Ports), ", "))
 	case !known:
-		port.fail("%s is not a port of the app: %s", quote(r.Port), wantOneOf(r.Port, sortedKeys(a.Ports)))
+		port.fail("%s is not a port of the app: %s", quote(r.Port), allowedValuesHint(r.Port, sortedKeys(a.Ports)))
 	case !p.TCP():
 		port.fail("port %s is UDP, and a route needs TCP", quote(r.Port))
 	}
 }
 
-// warnOfErrorRate warns if an app without routes sets update.max_error_rate, which counts only requests through the ingress.
-func warnOfErrorRate(f field, a App) {
+// warnIfErrorRateUnused warns if an app without routes sets update.max_error_rate, which counts only requests through the ingress.
+func warnIfErrorRateUnused(f field, a App) {
 	if a.Update.MaxErrorRate > 0 && len(a.Routes) == 0 {
 		f.at("update.max_error_rate").fail("only requests through the ingress count, and the app has no route")
 	}

@@ -56,7 +56,7 @@ func checkSchedule(s string) error {
 		if slices.Contains(cronNames, s) {
 			return nil
 		}
-		return fmt.Errorf("%s is not a schedule: %s, or @every 90s", quote(s), wantOneOf(s, cronNames))
+		return fmt.Errorf("%s is not a schedule: %s, or @every 90s", quote(s), allowedValuesHint(s, cronNames))
 	}
 
 	fields := strings.Fields(s)
@@ -88,7 +88,7 @@ func checkTimeZone(name string) error {
 // check validates one comma-separated part of a cron field: *, ?, 5, 1-5, */15, 0-30/10 or MON-FRI.
 func (c cronField) check(part string) error {
 	span, step, stepped := strings.Cut(part, "/")
-	steps := c.highest - c.lowest + 1 // */24 is once a day
+	steps := c.highest - c.lowest + 1 // a step may span the whole range: */24 in the hour field is once a day
 	if n, err := strconv.Atoi(step); stepped && (err != nil || n < 1 || n > steps) {
 		return fmt.Errorf("%s is not a step from 1 to %d; for longer intervals there is @every", quote(step), steps)
 	}

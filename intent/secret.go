@@ -8,12 +8,12 @@ import (
 // Secret gives the copies of an app a secret of the mesh, as a file in CREDENTIALS_DIRECTORY.
 // Its key in App.Secrets is the name of the secret. The value is never part of a declaration.
 type Secret struct {
-	Env      string `json:"env,omitempty"`       // a variable that holds the value too
+	Env      string `json:"env,omitempty"`       // an environment variable that also gets the secret's value
 	OnChange string `json:"on_change,omitempty"` // how a copy gets a new value: OnChangeRestart (the default), OnChangeSignal or OnChangeNone
 	// Version is the version of the value. The leader sets it at each apply.
 	Version int `json:"version,omitempty" hcl:",derived"`
-	// Certificate is the name of a route of the app. The value is then the chain and the key that the
-	// mesh gets for that name, as PEM, and the secret's own name only names the file.
+	// Certificate is the DNS name of one of the app's routes. The file then holds the certificate chain and key that the
+	// mesh obtains for that name, as PEM. The secret's name is used only as the file name.
 	Certificate string `json:"certificate,omitempty"`
 }
 
@@ -61,9 +61,9 @@ func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secr
 	return out
 }
 
-// versionedSecrets returns the secrets in the form that is hashed into the app's version. For a job, it leaves out the
+// secretsForVersionHash returns the secrets in the form that is hashed into the app's version. For a job, it leaves out the
 // version of a secret with OnChangeNone, so that a new value does not run the job again.
-func versionedSecrets(secrets map[string]Secret, job bool) map[string]Secret {
+func secretsForVersionHash(secrets map[string]Secret, job bool) map[string]Secret {
 	return mapSecrets(secrets, func(s *Secret) {
 		if s.OnChange == OnChangeNone && job {
 			s.Version = 0

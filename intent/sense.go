@@ -13,11 +13,10 @@ type Sense struct {
 	// Command is the absolute path of a program, and its arguments; no shell. The first
 	// non-empty line of its output is the sense's text and, if it is a number, its value.
 	Command []string `json:"command,omitempty"`
-	Every   Duration `json:"every,omitempty" hcl:",nonzero"`   // from start to start; default 10s
-	Timeout Duration `json:"timeout,omitempty" hcl:",nonzero"` // default: every, at most 10s
-	User    string   `json:"user,omitempty"`                   // default: an unprivileged user
-	// Files are absolute paths of files, and of directories of which every entry
-	// counts. They need not exist.
+	Every   Duration `json:"every,omitempty" hcl:",nonzero"`   // time between the starts of two runs of the command; default 10s
+	Timeout Duration `json:"timeout,omitempty" hcl:",nonzero"` // time limit of one run; default: the value of every, at most 10s
+	User    string   `json:"user,omitempty"`                   // the user that runs the command; default: an unprivileged user
+	// Files are absolute paths to watch. For a directory, all its entries are watched. The paths need not exist.
 	Files []string `json:"files,omitempty"`
 	// Events are patterns of NATS subjects without the prefix of the mesh, as in
 	// "app.db.*.unhealthy".
@@ -34,7 +33,7 @@ const (
 	maxSenseEvents    = 16
 )
 
-// Validate returns the problems of one sense; the paths are relative to it.
+// Validate returns the problems of one sense. Their field paths are relative to the sense.
 func (s Sense) Validate() error { return asError(s.problems()) }
 
 func (s Sense) problems() []Problem {

@@ -15,7 +15,7 @@ const (
 	SeverityNotice   Severity = "notice"
 )
 
-// Compare sorts the most urgent severity first, and none last.
+// Compare orders severities from the most urgent to the least. The empty severity comes last.
 func (s Severity) Compare(other Severity) int {
 	rising := []Severity{SeverityNotice, SeverityWarning, SeverityCritical}
 	return slices.Index(rising, other) - slices.Index(rising, s)

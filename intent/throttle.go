@@ -13,7 +13,7 @@ import (
 type Throttle struct {
 	CPU    float64  // cores; 0 leaves the CPU limit unchanged
 	Memory Bytes    // above this size the copy is slowed down, not killed; 0 leaves the limit unchanged
-	For    Duration // how long; 0: until the incident ends
+	For    Duration // how long the limits apply; 0: until the incident ends
 }
 
 // The lowest limits of a throttle.
@@ -76,7 +76,7 @@ func parseCores(s string) (float64, error) {
 func (a Action) checkArgNames(names ...string) error {
 	for _, k := range sortedKeys(a.Args) {
 		if !slices.Contains(names, k) {
-			return fmt.Errorf("%s takes no %s: %s", a.Op, quote(k), wantOneOf(k, names))
+			return fmt.Errorf("%s takes no %s: %s", a.Op, quote(k), allowedValuesHint(k, names))
 		}
 	}
 	return nil

@@ -42,7 +42,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil && len(text) <= MaxName {
-		v, err = time.ParseDuration(durationPart().ReplaceAllStringFunc(strings.TrimSpace(string(text)), inGoUnits))
+		v, err = time.ParseDuration(durationPart().ReplaceAllStringFunc(strings.TrimSpace(string(text)), toGoDurationUnit))
 	}
 	if err != nil {
 		return fmt.Errorf("%s is not a duration such as 500ms, 5s, 2m or 1d", quote(string(text)))
@@ -60,9 +60,9 @@ func ParseDuration(s string) (time.Duration, error) {
 
 var durationPart = lazyregexp.New(`([0-9.]+)\s*([a-z]+)\s*`)
 
-// inGoUnits rewrites one number and its unit for time.ParseDuration. "2d" becomes "2h" repeated 24 times, so that
+// toGoDurationUnit rewrites one number and its unit for time.ParseDuration. "2d" becomes "2h" repeated 24 times, so that
 // time.ParseDuration does the arithmetic and detects overflow.
-func inGoUnits(part string) string {
+func toGoDurationUnit(part string) string {
 	m := durationPart().FindStringSubmatch(part)
 	number, unit := m[1], m[2]
 	switch unit {

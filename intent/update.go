@@ -34,9 +34,9 @@ func (a App) HasHealthcheck() bool {
 // StartPeriodKey is the key of Compose that raises both Check.Grace and Update.Deadline.
 const StartPeriodKey = "healthcheck.start_period"
 
-// warnOfOrder warns if update.order is start-first, but a private volume forces the old copy to stop first. This is
+// warnIfStartFirstIgnored warns if update.order is start-first, but a private volume forces the old copy to stop first. This is
 // only a warning, because an image may add the volume.
-func warnOfOrder(f field, a App) {
+func warnIfStartFirstIgnored(f field, a App) {
 	if name := a.PrivateVolume(); name != "" && a.Update.Order == OrderStartFirst {
 		f.at("update.order").fail("an update still stops the old copy first, because volume %s is not shared at a path", quote(name))
 	}

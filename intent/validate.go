@@ -36,9 +36,8 @@ func (e *ValidationError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Validate returns all problems of in as a *ValidationError, or nil. It accepts intents
-// with or without defaults. It does not check that the Expressions compile, or that apps
-// outside of in exist (see CheckDependencies).
+// Validate returns all problems of the declarations as a *ValidationError, or nil. Defaults may or may not be filled in. It
+// does not check that expressions compile, or that apps declared elsewhere exist (see CheckDependencies).
 func (in Intents) Validate() error {
 	var out []Problem
 	for _, p := range in.problems() {
@@ -47,10 +46,10 @@ func (in Intents) Validate() error {
 	return asError(out)
 }
 
-// Validate returns the problems of one app; the paths are relative to it.
+// Validate returns the problems of one app. Their field paths are relative to the app.
 func (a App) Validate() error { return asError(a.problems()) }
 
-// Validate returns the problems of one reflex; the paths are relative to it.
+// Validate returns the problems of one reflex. Their field paths are relative to the reflex.
 func (r Reflex) Validate() error { return asError(r.problems()) }
 
 func asError(problems []Problem) error {
@@ -68,7 +67,7 @@ type locatedProblem struct {
 
 func (in Intents) problems() []locatedProblem {
 	var out []locatedProblem
-	if n := in.largestKindCount(); n > MaxApps {
+	if n := in.maxDeclarationsPerKind(); n > MaxApps {
 		return []locatedProblem{{Problem{"", fmt.Sprintf("%d apps, reflexes or senses at once; at most %d are allowed", n, MaxApps)}, -1, -1}}
 	}
 
@@ -186,7 +185,7 @@ func (f field) at(name string) field {
 	return field{f.collector, name}
 }
 
-// key returns the field for the entry name of the map f. name may be any user input.
+// key returns the field for one entry of the map field f. name is the entry's key, and may be any user input.
 func (f field) key(name string) field { return f.at(FieldKey(name)) }
 
 // FieldKey formats a map key, such as the name of a variable or a port, for the path of a Problem. It escapes special
@@ -210,12 +209,12 @@ func (f field) failIf(err error) {
 // Expression is a condition in a declaration, in a language that this package
 // does not know; expr.Check of package intent/expr compiles it.
 type Expression struct {
-	Path      string // as in Problem
+	Path      string // path of the field that holds the expression, in the form of Problem.Path
 	Source    string
 	Placement bool // true for a placement rule over host labels; false for the condition of a reflex
 }
 
-// Expressions returns every expression in in, so that the caller can compile them.
+// Expressions returns every expression in the declarations, so that the caller can compile them.
 func (in Intents) Expressions() []Expression {
 	var out []Expression
 	for i, a := range in.Apps {

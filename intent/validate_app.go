@@ -18,25 +18,25 @@ func Signals() []string { return slices.Clone(signals) }
 // singleton, schedule and once do not conflict, because the defaults add a count.
 func (a App) check(f field) {
 	f.at("name").failIf(CheckName(a.Name))
-	a.checkKind(f)
+	a.checkScalingMode(f)
 	a = a.WithDefaults()
 
 	a.Run.check(f.at("run"), a.Ports)
 	a.Run.checkBuild(f.at("run"))
 	checkProcessSettings(f.at("run"), a)
 	a.checkContainer(f.at("run"))
-	a.checkNames(f)
+	a.checkDNSSettings(f)
 
 	checkPorts(f.at("ports"), a.Ports, a.Run)
-	a.checkNetwork(f.at("ports"))
-	a.checkPeers(f.at("ports"))
+	a.checkPortsAgainstNetwork(f.at("ports"))
+	a.checkPeerAndForwardPorts(f.at("ports"))
 
 	a.checkVolumes(f.at("volumes"))
-	a.checkSharing(f)
+	a.checkGroupSettings(f)
 	a.checkMounts(f.at("mounts"))
 	a.Resources.check(f.at("resources"))
 	a.Place.check(f.at("place"))
-	a.Place.checkNames(f.at("place"), a.Name)
+	a.Place.checkHostAndAppNames(f.at("place"), a.Name)
 
 	checks := f.at("checks")
 	if len(a.Checks) > MaxChecks {
@@ -51,12 +51,12 @@ func (a App) check(f field) {
 	a.checkFiles(f)
 	a.checkLifecycle(f)
 	a.checkRoutes(f)
-	a.checkAfter(f)
+	a.checkStartDependencies(f)
 	checkJob(f, a)
 	checkReflexes(f.at("reflexes"), a.Reflexes)
 }
 
-func (a App) checkKind(f field) {
+func (a App) checkScalingMode(f field) {
 	set := ""
 	kind := func(is bool, name string) {
 		switch {
@@ -94,7 +94,7 @@ func (r Run) check(f field, ports map[string]Port) {
 		return
 	}
 
-	// Without an image, the user is one of the host, and a relative directory lies in the package.
+	// Without an image, User names an account on the host, and a relative Dir is inside the package.
 	if r.User != "" && !userForm().MatchString(r.User) {
 		f.at("user").fail("%s is not the name or number of a user", quote(r.User))
 	}
@@ -105,7 +105,7 @@ func (r Run) check(f field, ports map[string]Port) {
 	case r.Dir == "" || path.IsAbs(r.Dir):
 	case r.Artifact == "":
 		dir.fail("%s is inside the package, but there is no run.artifact; use an absolute path", quote(r.Dir))
-	case !staysInside(r.Dir):
+	case !pathStaysInsideDir(r.Dir):
 		dir.fail("%s leaves the package", quote(r.Dir))
 	}
 }
@@ -155,7 +155,7 @@ func checkCommand(f field, argv []string, packaged bool, ports map[string]Port) 
 	case path.IsAbs(program) || !strings.Contains(program, "/"):
 	case !packaged:
 		f.item(0).fail("%s is inside the package, but there is no run.artifact; use an absolute path, or a bare name to look up in PATH", quote(program))
-	case !staysInside(program):
+	case !pathStaysInsideDir(program):
 		f.item(0).fail("%s leaves the package", quote(program))
 	}
 
@@ -164,8 +164,8 @@ func checkCommand(f field, argv []string, packaged bool, ports map[string]Port) 
 	}
 }
 
-// staysInside reports whether a relative path stays inside the directory it starts in.
-func staysInside(p string) bool {
+// pathStaysInsideDir reports whether a relative path stays inside the directory it starts in.
+func pathStaysInsideDir(p string) bool {
 	clean := path.Clean(p)
 	return clean != ".." && !strings.HasPrefix(clean, "../")
 }

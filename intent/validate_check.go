@@ -13,14 +13,14 @@ var checkTypes = []string{
 
 func (c Check) check(f field, a App) {
 	if !slices.Contains(checkTypes, string(c.Type)) {
-		f.at("type").fail("%s is not a check: %s", quote(string(c.Type)), wantOneOf(string(c.Type), checkTypes))
+		f.at("type").fail("%s is not a check: %s", quote(string(c.Type)), allowedValuesHint(string(c.Type), checkTypes))
 		return
 	}
 
 	c.checkProbeTarget(f, a)
 	c.checkRequest(f, a.Ports)
 	if c.Selects != "" {
-		c.checkSelects(f, a)
+		c.checkSelectedPort(f, a)
 	}
 
 	f.at("timeout").checkDuration(c.Timeout)
@@ -53,13 +53,13 @@ func (c Check) checkProbeTarget(f field, a App) {
 	switch {
 	case !onPort && c.Port != "":
 		port.fail("a port is for http and tcp checks, not %s", c.Type)
-	case !onPort, len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose one
+	case !onPort, len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose a port once it is resolved
 	case len(a.Ports) == 0:
 		port.fail("the check needs a port, but the app declares none; add port \"http\" {}")
 	case c.Port == "":
 		port.fail("the app has %d ports; name the one to check", len(a.Ports))
 	case !known:
-		port.fail("%s is not a port of the app: %s", quote(c.Port), wantOneOf(c.Port, sortedKeys(a.Ports)))
+		port.fail("%s is not a port of the app: %s", quote(c.Port), allowedValuesHint(c.Port, sortedKeys(a.Ports)))
 	case a.Ports[c.Port].Of != "":
 		port.fail("no copy listens on port %s; check %s", quote(c.Port), quote(a.Ports[c.Port].Of))
 	case !a.Ports[c.Port].TCP():
@@ -143,7 +143,7 @@ func (f field) checkExpression(s string) {
 
 func (f field) checkOneOf(s string, allowed ...string) {
 	if !slices.Contains(allowed, s) {
-		f.fail("%s is not known: %s", quote(s), wantOneOf(s, allowed))
+		f.fail("%s is not known: %s", quote(s), allowedValuesHint(s, allowed))
 	}
 }
 

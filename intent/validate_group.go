@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// checkSharing validates the fields that tie an app to a group on one host: shared volumes and a shared network
+// checkGroupSettings validates the fields that tie an app to a group on one host: shared volumes and a shared network
 // namespace. The app must have its defaults filled in.
-func (a App) checkSharing(f field) {
+func (a App) checkGroupSettings(f field) {
 	if owner, ok := strings.CutPrefix(a.Run.Network, NetworkOfApp); ok && a.Run.Image != "" {
 		at := f.at("run.network")
 		if at.failIf(CheckName(owner)); owner == a.Name {
@@ -17,7 +17,7 @@ func (a App) checkSharing(f field) {
 	}
 
 	if len(a.Volumes) > MaxVolumes {
-		return // checkVolumes refuses them
+		return // checkVolumes reports that there are too many volumes
 	}
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.at("volumes").key(name)
@@ -78,18 +78,18 @@ func (a App) checkBorrowedVolume(f field, name string) {
 	}
 
 	subdir := f.at("subdir")
-	if subdir.checkText(v.Subdir, MaxText); path.IsAbs(v.Subdir) || !staysInside(v.Subdir) {
+	if subdir.checkText(v.Subdir, MaxText); path.IsAbs(v.Subdir) || !pathStaysInsideDir(v.Subdir) {
 		subdir.fail("%s is not a directory within the volume; write a relative path, as in \"media/thumbs\"", quote(v.Subdir))
 	}
 }
 
-// checkVolumeShared validates that the app owner has the named volume, and shares it.
+// checkVolumeShared records a problem unless owner has the named volume and shares it.
 func checkVolumeShared(f field, owner App, volume string) {
 	switch v, ok := owner.Volumes[volume]; {
 	case !ok && len(owner.Volumes) == 0:
 		f.fail("app %s has no volume; add volume %q { shared = true } to it", owner.Name, volume)
 	case !ok:
-		f.fail("app %s has no volume %s: %s", owner.Name, quote(volume), wantOneOf(volume, sortedKeys(owner.Volumes)))
+		f.fail("app %s has no volume %s: %s", owner.Name, quote(volume), allowedValuesHint(volume, sortedKeys(owner.Volumes)))
 	case v.From != "":
 		app, name, _ := v.Lender(volume)
 		f.fail("volume %s of app %s has no files of its own; write from = %s", quote(volume), owner.Name, quote(app+":"+name))
@@ -98,7 +98,8 @@ func checkVolumeShared(f field, owner App, volume string) {
 	}
 }
 
-// checkPartners validates an app against the apps that it names in place.with, run.network and the from of its volumes.
+// checkPartners validates an app against the apps that it must share a host with: those named in place.with, run.network or
+// a volume's "from" field.
 func (d *dependencyChecker) checkPartners(f field, a App) {
 	if !a.Grouped() {
 		return
@@ -207,7 +208,7 @@ func (a App) writesBorrowedVolume() bool {
 type groupRules struct {
 	apps                  []string
 	firstMirrored         string // the first member that has a mirror
-	firstWithOnLossMirror string // the first member with OnLossMirror
+	firstWithOnLossMirror string // the first member that has a volume with on_loss = "mirror"
 }
 
 // groupsByApp returns the group of each declared app that is in one, by the app's name. The result is cached.
@@ -246,8 +247,8 @@ func (d *dependencyChecker) groupsByApp() map[string]*groupRules {
 	return d.groupOfApp
 }
 
-// problemsOfOtherMembers returns the problems that the given apps cause for the remaining members of their groups.
-func (d *dependencyChecker) problemsOfOtherMembers(apps []App) (out []Problem) {
+// otherGroupMemberProblems returns the problems that the given apps cause for the remaining members of their groups.
+func (d *dependencyChecker) otherGroupMemberProblems(apps []App) (out []Problem) {
 	done := map[*groupRules]bool{nil: true}
 	named := make(map[string]bool, len(apps))
 	for _, a := range apps {

@@ -13,16 +13,16 @@ const maxOutputPattern = 256
 
 // actionTargets says for each action whether it takes a target: an app, an event, a URL,
 // a program or an address.
-var actionTargets = map[string]targetRule{
+var actionTargets = map[string]actionTargetRule{
 	"restart": targetOptional, "stop": targetOptional, "signal": targetOptional, "throttle": targetOptional,
 	"evict": targetOptional, "drain_self": targetNone, "cordon": targetNone,
 	"run": targetRequired, "emit": targetRequired, "webhook": targetRequired, "claim": targetRequired,
 }
 
-type targetRule int
+type actionTargetRule int
 
 const (
-	targetOptional targetRule = iota // empty: the app that the reflex is bound to
+	targetOptional actionTargetRule = iota // without a target, the action applies to the app that the reflex is bound to
 	targetRequired
 	targetNone
 )
@@ -67,7 +67,7 @@ func (r Reflex) check(f field) {
 		f.at("mode").checkOneOf(r.Mode, ModeEnforce, ModeObserve)
 	}
 	if r.Limit != "" {
-		f.at("limit").failIf(checkRate(r.Limit))
+		f.at("limit").failIf(checkRateLimit(r.Limit))
 	}
 
 	act := f.at("act")
@@ -86,7 +86,7 @@ func (r Reflex) check(f field) {
 func (a Action) check(f field) {
 	targets, known := actionTargets[a.Op]
 	if !known {
-		f.at("op").fail("%s is not an action: %s", quote(a.Op), wantOneOf(a.Op, ActionOps()))
+		f.at("op").fail("%s is not an action: %s", quote(a.Op), allowedValuesHint(a.Op, ActionOps()))
 		return
 	}
 
@@ -106,7 +106,7 @@ func (a Action) check(f field) {
 	for _, k := range sortedKeys(a.Args) {
 		args.checkText(k, MaxName)
 		if a.Op == "webhook" {
-			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a message has lines and placeholders
+			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a webhook's message may contain newlines and placeholders
 		} else {
 			args.checkText(a.Args[k], MaxText)
 		}
@@ -155,8 +155,8 @@ func (r Reflex) Cordons() bool {
 	return slices.ContainsFunc(r.Act, func(a Action) bool { return a.Op == "cordon" })
 }
 
-// checkRate validates a limit such as "3/10m".
-func checkRate(s string) error {
+// checkRateLimit validates a limit such as "3/10m".
+func checkRateLimit(s string) error {
 	m := limitForm().FindStringSubmatch(s)
 	if m != nil {
 		if d, err := time.ParseDuration(m[1]); err == nil && d > 0 && Duration(d) <= MaxSpan {

@@ -10,8 +10,9 @@ import (
 // ports, resources, checks, restart.on, the paths of its volumes and the versions of its secrets, with defaults filled
 // in. Two apps with equal versions can take over each other's copies without a restart.
 //
-// The hash leaves out count, place, update, the limits of restart, stop, disconnect, after, reflexes, routes, the
-// timeout of a job, service numbers, scrape paths and published ports, so changing them restarts nothing.
+// The hash leaves out the fields count, place, update, stop, disconnect and after. It also leaves out the restart limits,
+// reflexes, routes, a job's timeout, and the service numbers, scrape paths and publishing of ports. Changing any of these
+// restarts nothing.
 //
 // The app must be valid.
 func (a App) Version() string {
@@ -32,7 +33,7 @@ func (a App) Version() string {
 		Mounts    map[string]Mount  `json:"mounts,omitempty"`
 		Views     map[string]Volume `json:"views,omitempty"`
 		RestartOn string            `json:"restart_on,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, volumeViews(a.Volumes), a.Restart.On})
+	}{a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), secretsForVersionHash(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, volumesForVersionHash(a.Volumes), a.Restart.On})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

@@ -11,14 +11,14 @@ import (
 // View is the state of the mesh as a live program sees it. Its methods record each value that they return, and the
 // program runs again when one of those values changes.
 //
-// A value that is missing or stale is returned as zero, so that the function can go on. Nothing
-// that the function declares after that is applied: the mesh keeps its last good declarations.
+// A value that is missing or stale is returned as zero, so that the program can go on. Nothing that the program declares
+// after such a read is applied: the mesh keeps its last good declarations.
 //
 // A View is not safe for concurrent use.
-type View struct{ eval *evaluation }
+type View struct{ eval *liveEvaluation }
 
-// Time returns the time in UTC, rounded down to a multiple of every, which must be a whole number of seconds. The
-// program then runs at that interval. Calling time.Now instead does not make the program run again.
+// Time returns the time in UTC, rounded down to a multiple of the given interval, which must be a whole number of seconds.
+// The program then runs again at that interval. Calling time.Now instead does not make the program run again.
 func (v View) Time(every time.Duration) time.Time {
 	v.eval.recordRead(Read{Topic: TopicTime, Every: Duration(every)}, !v.eval.view.Time.IsZero())
 	return v.eval.view.Time.UTC().Truncate(every)
@@ -64,8 +64,8 @@ func (v View) Sense(name string) Metric {
 type HostView struct {
 	Name string
 
-	eval      *evaluation
-	readScope string // the value for Read.Host; empty if the host came from a list, so that the read covers all hosts
+	eval      *liveEvaluation
+	readScope string // host name recorded in each Read; empty, meaning all hosts, if taken from a list of hosts
 }
 
 // Exists reports whether the mesh has the host.
@@ -104,7 +104,7 @@ func (h HostView) Vitals() Vitals {
 // Sense returns the reading of a declared sense on the host.
 func (h HostView) Sense(name string) Metric {
 	m := View{h.eval}.Sense(name)
-	m.read.Host, m.samples, m.selection = h.readScope, h.eval.senseSamplesOn(name, h.Name), " on "+h.Name
+	m.read.Host, m.samples, m.selection = h.readScope, h.eval.senseSamplesOfHost(name, h.Name), " on "+h.Name
 	return m
 }
 
@@ -119,8 +119,8 @@ func (h HostView) recordRead(topic Topic, name string, known bool) {
 type AppView struct {
 	Name string
 
-	eval      *evaluation
-	readScope string // the value for Read.App; empty if the app came from a list, so that the read covers all apps
+	eval      *liveEvaluation
+	readScope string // app name recorded in each Read; empty, meaning all apps, if taken from View.Apps
 }
 
 // Exists reports whether the mesh has the app.
@@ -158,7 +158,8 @@ func (a AppView) Memory() Metric {
 	return Metric{eval: a.eval, read: Read{Topic: TopicMemory, App: a.Name}, samples: a.eval.view.Apps[a.Name].Memory}
 }
 
-// Metric returns the series of one name from all ready copies. The app must have a port with Scrape.
+// Metric returns all series of the named Prometheus metric from the app's ready copies. One of the app's ports must set
+// Port.Scrape.
 func (a AppView) Metric(name string) Metric {
 	return Metric{eval: a.eval, read: Read{Topic: TopicMetric, App: a.Name, Name: name}, samples: a.eval.view.Apps[a.Name].Metrics[name]}
 }
@@ -174,9 +175,9 @@ func (a AppView) Rate(name string) Metric {
 	return m
 }
 
-// Requests returns the requests per second that reach the app through its routes. There is one value for each label
-// code from "1xx" to "5xx", even if it is zero. Requests whose response is unfinished have the code "open", which is
-// present only while there are any.
+// Requests returns the requests per second that reach the app through its routes. There is one value for each status class,
+// even if it is zero, with the label "code" set to "1xx" through "5xx". Requests with an unfinished response have the code
+// "open", which is present only while there are any.
 func (a AppView) Requests() Metric {
 	return Metric{eval: a.eval, read: Read{Topic: TopicRequests, App: a.Name}, samples: a.eval.view.Apps[a.Name].Requests}
 }
@@ -192,8 +193,8 @@ const (
 	P99 Percentile = 99
 )
 
-// Latency returns one value: the seconds within which that share of the requests was answered. It is
-// missing while the app gets no requests.
+// Latency returns the p-th percentile of the app's response time in seconds, as a single value. The value is missing while
+// the app gets no requests.
 func (a AppView) Latency(p Percentile) Metric {
 	all := Metric{eval: a.eval, read: Read{Topic: TopicLatency, App: a.Name}, samples: a.eval.view.Apps[a.Name].Latency}
 	return all.Where("percentile", strconv.Itoa(int(p)))
@@ -201,7 +202,7 @@ func (a AppView) Latency(p Percentile) Metric {
 
 // Metric is a list of measured values. An empty Metric counts as a missing value; see View.
 type Metric struct {
-	eval      *evaluation
+	eval      *liveEvaluation
 	read      Read
 	samples   []Sample
 	selection string // describes the selected host and labels, for Output.Because
@@ -214,7 +215,7 @@ func (m Metric) Known() bool {
 	return len(m.samples) > 0
 }
 
-// Where returns the values that have a label with this value.
+// Where returns only the samples whose given label has the given value.
 func (m Metric) Where(label, value string) Metric {
 	all := m.samples
 	m.samples, m.selection = nil, m.selection+" with "+label+"="+value

@@ -31,7 +31,7 @@ const (
 // HostData is one host of a view.
 type HostData struct {
 	State  HostState         `json:"state,omitempty"` // empty: up
-	Labels map[string]string `json:"labels,omitzero"` // nil on a lost host means that the labels are missing
+	Labels map[string]string `json:"labels,omitzero"` // for a lost host, nil means that the labels are unknown rather than empty
 	Vitals *Vitals           `json:"vitals,omitempty"`
 }
 
@@ -39,8 +39,8 @@ type HostData struct {
 type Vitals struct {
 	CPU      float64 `json:"cpu"`
 	Memory   float64 `json:"memory"`
-	Disk     float64 `json:"disk"`     // of the file system that holds data_dir
-	Pressure float64 `json:"pressure"` // time in which tasks wait for CPU, memory or I/O
+	Disk     float64 `json:"disk"`     // used share of the file system that holds data_dir
+	Pressure float64 `json:"pressure"` // share of the time in which tasks wait for CPU, memory or I/O
 }
 
 // AppData is one app of a view.
@@ -53,12 +53,13 @@ type AppData struct {
 	Memory  []Sample            `json:"memory,omitempty"` // bytes, for each ready copy
 	Metrics map[string][]Sample `json:"metrics,omitempty"`
 
-	Requests []Sample `json:"requests,omitempty"` // requests per second, by the label code
-	Latency  []Sample `json:"latency,omitempty"`  // seconds, by the label percentile
+	Requests []Sample `json:"requests,omitempty"` // requests per second, one sample for each status class (label "code")
+	Latency  []Sample `json:"latency,omitempty"`  // response time in seconds, one sample for each value of the label "percentile"
 }
 
-// Sample is one measured value. Its labels are "host", for an app also "copy", and for a metric
-// also those of its series. Requests and latency have only a label of their own.
+// Sample is one measured value. It has the label "host". A sample of an app also has the label "copy", and a sample of a
+// metric also has the labels of its series. Samples of requests have only the label "code", and those of latency only
+// "percentile".
 type Sample struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Value  float64           `json:"value"`
@@ -70,7 +71,7 @@ type Sample struct {
 func ParseView(data []byte) (view ViewData, err error) {
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
 	if err := json.Unmarshal(data, &view); err != nil {
-		return ViewData{}, fmt.Errorf("read view: %w%s", withoutGoTypes(err), jsonErrorPosition(data, err))
+		return ViewData{}, fmt.Errorf("read view: %w%s", rewordJSONTypeError(err), jsonErrorPosition(data, err))
 	}
 	return view, nil
 }
@@ -78,30 +79,30 @@ func ParseView(data []byte) (view ViewData, err error) {
 // Topic is a kind of value in a view.
 type Topic string
 
-// The topics, with the fields of Read that each takes.
+// The topics of a view. The comment of each names the fields of Read that select within it.
 const (
-	TopicTime    Topic = "time"    // Every
-	TopicHosts   Topic = "hosts"   // which hosts there are, and which are lost; Host
-	TopicState   Topic = "state"   // Host
-	TopicLabel   Topic = "label"   // Host, Name
-	TopicVitals  Topic = "vitals"  // Host
-	TopicSense   Topic = "sense"   // Host, Name
-	TopicApps    Topic = "apps"    // which apps there are; App
-	TopicWanted  Topic = "wanted"  // App
-	TopicReady   Topic = "ready"   // App
-	TopicRollout Topic = "rollout" // App
-	TopicCPU     Topic = "cpu"     // App
-	TopicMemory  Topic = "memory"  // App
-	TopicMetric  Topic = "metric"  // App, Name
-	TopicRate    Topic = "rate"    // App, Name
+	TopicTime    Topic = "time"    // the current time, rounded down to Read.Every
+	TopicHosts   Topic = "hosts"   // which hosts exist, and which are lost; selected by Read.Host
+	TopicState   Topic = "state"   // the state of the host Read.Host
+	TopicLabel   Topic = "label"   // the label Read.Name of the host Read.Host
+	TopicVitals  Topic = "vitals"  // the resource usage of the host Read.Host
+	TopicSense   Topic = "sense"   // the reading of the sense Read.Name on the host Read.Host
+	TopicApps    Topic = "apps"    // which apps exist; selected by Read.App
+	TopicWanted  Topic = "wanted"  // the desired number of copies of the app Read.App
+	TopicReady   Topic = "ready"   // the number of ready copies of the app Read.App
+	TopicRollout Topic = "rollout" // the rollout state of the app Read.App
+	TopicCPU     Topic = "cpu"     // the cores that the copies of the app Read.App use
+	TopicMemory  Topic = "memory"  // the memory that the copies of the app Read.App use
+	TopicMetric  Topic = "metric"  // the Prometheus metric Read.Name of the app Read.App
+	TopicRate    Topic = "rate"    // the increase per second of the counter Read.Name of the app Read.App
 
-	TopicRequests Topic = "requests" // App
-	TopicLatency  Topic = "latency"  // App
+	TopicRequests Topic = "requests" // the rate of requests through the ingress to the app Read.App
+	TopicLatency  Topic = "latency"  // the response time percentiles of the app Read.App
 )
 
-// Read names a part of a view that a live program has used. The program runs again when that part changes. An empty
-// Host means all hosts, and an empty Name of a label means all labels. An empty App means all apps, but is not allowed
-// where Measured is true.
+// Read names a part of a view that a live program has used. The program runs again when that part changes. An empty Host
+// means all hosts, and for TopicLabel an empty Name means all labels. An empty App means all apps, but a value of an app
+// that is collected on demand (see Read.Measured) needs a named app.
 type Read struct {
 	Topic Topic    `json:"topic"`
 	Host  string   `json:"host,omitempty"`
@@ -110,7 +111,7 @@ type Read struct {
 	Every Duration `json:"every,omitempty"` // for TopicTime: the time is rounded down to a multiple of this interval
 }
 
-// Measured reports whether hosts collect the value only while some program reads it.
+// Measured reports whether the value is collected on demand: hosts measure it only while some live program reads it.
 func (r Read) Measured() bool {
 	return r.Topic == TopicSense || r.Topic == TopicCPU || r.Topic == TopicMemory || r.Topic == TopicMetric || r.Topic == TopicRate || r.OfIngress()
 }

@@ -15,29 +15,30 @@ type Volume struct {
 	// Path is the directory under which the copy sees the volume. Default: the copy's
 	// STATE_DIR. At most one volume of an app has no path.
 	Path   string `json:"path,omitempty"`
-	OnLoss string `json:"on_loss,omitempty"` // when its host is lost: OnLossWait (the default), OnLossEmpty or OnLossMirror
+	OnLoss string `json:"on_loss,omitempty"` // policy for the loss of the host with the data: OnLossWait (the default), OnLossEmpty or OnLossMirror
 
 	Mirror *Mirror `json:"mirror,omitempty"`
 	Backup *Backup `json:"backup,omitempty"`
 
 	// Shared gives all copies of the app the files of copy 0, and lets other apps mount them.
 	Shared bool `json:"shared,omitempty"`
-	// From mounts a Shared volume in place of files of its own: "APP" for the volume of the same
+	// From makes this volume mount a shared volume instead of holding its own data: "APP" for that app's volume of the same
 	// name, or "APP:VOLUME". The apps then form a group on one host.
 	From     string `json:"from,omitempty"`
-	Subdir   string `json:"subdir,omitempty"`    // with From: a directory in that volume
+	Subdir   string `json:"subdir,omitempty"`    // mounts only this subdirectory of the volume that From names
 	ReadOnly bool   `json:"read_only,omitempty"` // the copy cannot write there
-	// Source is a local directory with the first files of the volume. A later change of a file there
-	// reaches the volume, unless the app has changed that file. apply replaces Source by sha256:….
+	// Source is a local directory with the volume's initial files. A later apply copies changed files into the volume,
+	// except those that the app has changed itself. apply replaces the path by a digest, sha256:….
 	Source string `json:"source,omitempty"`
-	// KeepFirst lets no later Source remove the files of the first one, because they may be data.
+	// KeepFirst keeps the files that the first Source put into the volume even if a later one lacks them, because they may
+	// be data.
 	KeepFirst bool `json:"keep_first,omitempty"`
 	// File is the name of the volume's only file. Source is then a file, and the copy sees it at Path.
 	File string `json:"file,omitempty"`
-	// Owner is the UID or UID:GID of a new volume, or of its File, if the copy starts as root. With Owner
-	// or Mode, the volume does not begin with the files of the image.
+	// Owner is the UID or UID:GID that owns a new volume, or its File. It applies if the copy starts as root. If Owner or
+	// Mode is set, the volume is not filled with the image's files at first.
 	Owner string `json:"owner,omitempty"`
-	Mode  string `json:"mode,omitempty"` // octal
+	Mode  string `json:"mode,omitempty"` // permissions of a new volume, or of its File, in octal
 }
 
 // The values of Volume.OnLoss. When the host with a copy's data is lost, the copy waits for that host, or starts on
@@ -70,7 +71,8 @@ func (a App) VolumeDir(name string) string {
 	return "volumes/" + name
 }
 
-// VolumeDirs returns the VolumeDir of each volume with files of its own, ordered by name.
+// VolumeDirs returns the data directories of the app's own volumes, relative to the copy's directory and ordered by volume
+// name.
 func (a App) VolumeDirs() (dirs []string) {
 	for _, name := range a.OwnVolumes() {
 		dirs = append(dirs, a.VolumeDir(name))
@@ -93,9 +95,9 @@ func volumePaths(volumes map[string]Volume) map[string]string {
 	return out
 }
 
-// volumeViews returns each volume reduced to the fields that decide which files a copy sees. Volumes that set none of
+// volumesForVersionHash returns each volume reduced to the fields that decide which files a copy sees. Volumes that set none of
 // these fields are left out.
-func volumeViews(volumes map[string]Volume) map[string]Volume {
+func volumesForVersionHash(volumes map[string]Volume) map[string]Volume {
 	out := map[string]Volume{}
 	for name, v := range volumes {
 		if view := (Volume{Shared: v.Shared, From: v.From, Subdir: v.Subdir, ReadOnly: v.ReadOnly, Source: v.Source, File: v.File}); view != (Volume{}) {
@@ -105,8 +107,8 @@ func volumeViews(volumes map[string]Volume) map[string]Volume {
 	return out
 }
 
-// WithVolumesOf returns a with the versioned volumes of made, another version of the app. A volume is
-// versioned if it has a path. The other volumes stay as in a, and so do mirrors, backups, KeepFirst, Owner and Mode.
+// WithVolumesOf returns the app with the volumes of another of its versions, the argument made. Only volumes with a path are
+// versioned. The app keeps its other volumes, and its current mirrors, backups, KeepFirst, Owner and Mode.
 func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {
@@ -165,7 +167,7 @@ func normalizeVolumes(volumes map[string]Volume) map[string]Volume {
 	return out
 }
 
-// systemPaths are directories that a volume can neither cover nor be in.
+// systemPaths are the kernel's directories. No volume or file may be at or below one of them.
 var systemPaths = []string{"/proc", "/sys", "/dev"}
 
 func (a App) checkVolumes(f field) {
@@ -174,7 +176,7 @@ func (a App) checkVolumes(f field) {
 		return
 	}
 
-	seen := make(map[string]string) // names by path
+	seen := make(map[string]string) // names of the volumes checked so far, by mount path
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.key(name)
 		if err := CheckName(name); err != nil {
@@ -191,7 +193,7 @@ func (a App) checkVolumes(f field) {
 			switch {
 			case v.Path == "" && other == "":
 				at.fail("volume %s has no path either; only one volume can be STATE_DIR", quote(seen[other]))
-			case a.Run.Image != "" && v.Path != other: // images nest their volumes
+			case a.Run.Image != "" && v.Path != other: // an app with an image may mount one volume inside another
 			case v.Path != "" && other != "" && (pathtree.Within(v.Path, other) || pathtree.Within(other, v.Path)):
 				at.at("path").fail("%s and the path %s of volume %s lie in one another; give them separate directories", quote(v.Path), quote(other), quote(seen[other]))
 			}

@@ -5,17 +5,17 @@ func (in Intents) Warnings() []Problem {
 	var out []Problem
 	for i, a := range in.Apps {
 		var s problemCollector
-		warnOfGrace(s.root(), a.WithDefaults())
-		warnOfNetwork(s.root(), a)
-		warnOfErrorRate(s.root(), a)
-		warnOfOrder(s.root(), a)
+		warnIfGraceExceedsDeadline(s.root(), a.WithDefaults())
+		warnOfUnusableAddresses(s.root(), a)
+		warnIfErrorRateUnused(s.root(), a)
+		warnIfStartFirstIgnored(s.root(), a)
 		out = append(out, withPathPrefix(appPath(i, a), s.problems)...)
 	}
 	return out
 }
 
-// warnOfGrace warns of a check whose grace period is longer than both update.deadline and the default grace.
-func warnOfGrace(f field, a App) {
+// warnIfGraceExceedsDeadline warns of a check whose grace period is longer than both update.deadline and the default grace.
+func warnIfGraceExceedsDeadline(f field, a App) {
 	if a.Once || a.Schedule != "" {
 		return // update.deadline does not apply to jobs
 	}
@@ -27,9 +27,9 @@ func warnOfGrace(f field, a App) {
 	}
 }
 
-// warnOfNetwork warns of published ports and address placeholders that cannot work for a copy
+// warnOfUnusableAddresses warns of published ports and address placeholders that cannot work for a copy
 // that is not on the host's network.
-func warnOfNetwork(f field, a App) {
+func warnOfUnusableAddresses(f field, a App) {
 	if a.Run.HostNetwork() {
 		return
 	}
@@ -47,7 +47,7 @@ func warnOfNetwork(f field, a App) {
 
 	for _, p := range a.Ports {
 		if p.Publish != "" {
-			return // the program may announce its published port
+			return // with a published port, ${host.addr} may rightly be used to advertise it
 		}
 	}
 	a.eachPlaceholder(PlaceholderHostAddr, f, func(at field, _ string) {

@@ -37,12 +37,12 @@ func isLoopback(host string) bool {
 // The placeholders in the body of a webhook, besides PlaceholderHostName.
 const (
 	PlaceholderReflexName   = "reflex.name"
-	PlaceholderReflexTarget = "reflex.target" // such as copy:web/2, or host
+	PlaceholderReflexTarget = "reflex.target" // the target that the reflex fired for, such as "copy:web/2" or "host"
 	PlaceholderReflexFacts  = "reflex.facts"  // the values that the condition read
-	PlaceholderReflexResult = "reflex.result" // of the action before the webhook: ok, or the error
+	PlaceholderReflexResult = "reflex.result" // the result of the action before the webhook: "ok", or its error
 )
 
-// CheckBodyPlaceholder is CheckPlaceholder for the body of a webhook.
+// CheckBodyPlaceholder returns an error unless ${name} is a valid placeholder in the body of a reflex's webhook action.
 func CheckBodyPlaceholder(name string) error {
 	names := []string{PlaceholderHostName, PlaceholderReflexName, PlaceholderReflexTarget, PlaceholderReflexFacts, PlaceholderReflexResult}
 	if slices.Contains(names, name) {

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// checkZeros refuses the zeros in data that would silently become defaults: the structs cannot
-// distinguish them from omitted fields. in is the decoded data.
-func checkZeros(data []byte, in Intents) error {
+// rejectZerosWithDefaults refuses explicit zeros in the JSON data that would silently become defaults, because the structs cannot
+// distinguish them from omitted fields. The second argument holds the same data, decoded.
+func rejectZerosWithDefaults(data []byte, in Intents) error {
 	var written, filled any
 	if err := json.Unmarshal(data, &written); err != nil {
 		return err
@@ -26,11 +26,11 @@ func (f field) checkWrittenZeros(key string, written, filled any) {
 	switch written := written.(type) {
 	case map[string]any:
 		if key == "env" || key == "args" || key == "sysctls" {
-			return // the keys and values are the user's own
+			return // these hold free-form user values, which have no defaults
 		}
 		fields, _ := filled.(map[string]any)
 		for _, name := range sortedKeys(written) {
-			lower := strings.ToLower(name) // as encoding/json matches names
+			lower := strings.ToLower(name) // encoding/json matches field names regardless of case
 			f.key(name).checkWrittenZeros(lower, written[name], fields[lower])
 		}
 	case []any:
@@ -48,7 +48,7 @@ func (f field) checkWrittenZeros(key string, written, filled any) {
 			f.fail("zero means the default, %v; for a job that is never tried again write \"never\": true", filled)
 		case isNumber && filled != nil && !isZero(filled):
 			f.fail("zero means the default, %v; write at least 1, or leave it out", filled)
-		case filled != nil && !isZero(filled), key == "delay", key == "after_timeout": // these two get their defaults only when they are used
+		case filled != nil && !isZero(filled), key == "delay", key == "after_timeout": // Normalize does not fill in the defaults of delay and after_timeout
 			f.fail("zero means the default; write 1ms for the shortest, or leave it out")
 		}
 	}
