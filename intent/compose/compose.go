@@ -18,36 +18,36 @@ const AcceptAll = "all"
 
 // Options control how a project is converted, and describe the mesh and the local files around it.
 type Options struct {
-	Set string // the set of the apps; default: SetName of the project
-	// Earlier selects the legacy conversion, for a project that an earlier release deployed. Its apps have the names of
-	// the services and the host's network, and no files, secrets or shared volumes.
+	Set string // name of the set that the apps belong to; default: SetName of the project's name
+	// Earlier selects the legacy conversion, for a project that an earlier release deployed. The apps are then named like
+	// their services, use the host's network, and have no files, secrets or shared volumes.
 	Earlier bool
 	// HostNetwork puts the apps on the host's network, for a mesh that cannot give copies their own. Names of services
 	// in commands and variables are then replaced by references such as ${app.db.pg}.
 	HostNetwork bool
-	// Dev marks a development mesh, where the user need not accept HostNetwork.
+	// Dev marks a development mesh. There the user need not confirm, with --accept, that the apps run on the host's network.
 	Dev bool
-	// BelowLineage is set if an older voter of the mesh does not know local ports, update.order, or the keep_first,
-	// file, owner and mode of a volume. The conversion then avoids these fields.
+	// BelowLineage is set if a voter of the mesh runs an older release that lacks these fields: "local" of a port,
+	// update.order, and "keep_first", "file", "owner" and "mode" of a volume. The conversion then avoids them.
 	BelowLineage bool
-	// Direct means that the apps are applied at once, so the user cannot edit them first. Apps then refuses a project
-	// with a key that it cannot honour, and Result has no HCL.
+	// Direct means that the apps are applied at once, so the user cannot edit them first. The conversion then refuses a
+	// project with a key that it cannot honour, and Result has no HCL.
 	Direct bool
-	// Secrets writes passwords into the HCL, in place of secrets of the mesh.
+	// Secrets makes the conversion write passwords into the HCL as plain text, instead of referring to secrets of the mesh.
 	Secrets bool
 	// CopyData lists the local data directories in Result.Data. Without it, the project is refused if such a directory
 	// has files.
 	CopyData bool
-	Accept   []string // keys that may be left out, as Error.Keys names them
-	// Prune means that the apply removes the apps whose services the files no longer have.
+	Accept   []string // unsupported Compose keys that the user agrees to drop; see Error.Keys
+	// Prune means that the apply deletes the apps of services that were removed from the Compose files.
 	Prune bool
 	// AllMounts makes Result.Mounts describe all mounts, including those that are already deployed in the same form.
 	AllMounts bool
 
-	Apps       []Declared        // the apps of the mesh
-	SecretSets map[string]string // the set of each secret of the mesh; nil: not known
+	Apps       []Declared        // the apps that are already deployed in the mesh
+	SecretSets map[string]string // maps each secret of the mesh to the set that owns it; nil if not known
 
-	// Dir is the absolute path of the project's directory, and Home that of the user's.
+	// Dir and Home are the absolute paths of the project's directory and of the user's home directory.
 	Dir, Home string
 	// ReadFile and Examine take a path that is absolute or relative to Dir. For a missing file, they
 	// return an error that wraps fs.ErrNotExist.
@@ -85,7 +85,7 @@ type project struct {
 	servicesByHost map[string][]*service // the services, by each hostname that other containers can use for them
 	passwords      map[model.Part]bool
 	secrets        map[string][]byte
-	numberedNames  map[string]bool // the words in the files that end with -1, such as shop-db-1; nil until first use
+	numberedNames  map[string]bool // words in the Compose files that look like container names (shop-db-1); built lazily
 	data           []Data
 	otherIntents   intent.Intents // the declarations other than apps
 	searchedBytes  int            // bytes of commands and variables that were searched for names of services
@@ -99,13 +99,13 @@ type service struct {
 	deployed          intent.App // the app as it is now in the mesh; zero for a new app
 	mounts            []*mount
 	portLines         map[string]model.Pos // for an app on the host's network: the line that names each port
-	after             []*service           // the services of the apps in app.After
+	after             []*service           // the services that this one starts after, matching app.After
 	isNeeded          bool                 // another service starts after this one, or connects to it
 	isReached         bool                 // another service connects to this one, or waits until it is healthy
 	waitsForCondition bool                 // this service waits until another is healthy or has completed
 	mustComplete      bool                 // another service waits until this one has completed
 
-	onlyHoldsVolume bool // the files no longer have this service; its app stays only to hold a volume that others mount
+	onlyHoldsVolume bool // the service was removed, but its app stays to hold a volume that others mount
 }
 
 // Apps converts a project. The error is an *Error.
@@ -131,13 +131,13 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.createServices(list)
 	p.reportProjectFindings()
 
-	// A step needs the results of the steps before it for all services.
-	p.runSteps(readImage, readNetworkMode, readService, readPortsAndChecks, readDependencies, readRun, finishLifecycle, readVolumesFrom)
+	// Each step runs for all services before the next begins, because later steps read the results for other services.
+	p.runSteps(readImage, readNetworkMode, readService, readPortsAndChecks, readDependencies, readCommandAndEnv, setRestartAndDeadlines, readVolumesFrom)
 	p.declareMounts()
-	p.runSteps(finishNetwork, readRoutes, readSecretBlocks)
-	p.readDeclarations()
-	p.declareProtection()
-	p.runSteps(readUpdate, readOrder, readPlace, readReflexes)
+	p.runSteps(declareServiceNetworks, readRoutes, readSecretBlocks)
+	p.readProjectExtension()
+	p.declareMirrorsAndBackups()
+	p.runSteps(readUpdate, readUpdateOrder, readPlace, readReflexes)
 	p.groupOnHostNetwork()
 
 	if p.searchedBytes > intent.MaxSpec {
@@ -193,7 +193,7 @@ func (p *project) finish() (Result, error) {
 		return Result{}, refuse(model.Pos{}, "more than %d entries have no equivalent; split the project", maxNotes)
 	}
 
-	p.refuseStandIns()
+	p.refuseUnsetPasswords()
 	p.noteSecrets()
 	p.noteDifferences()
 	if p.HostNetwork {

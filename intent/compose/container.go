@@ -85,7 +85,7 @@ func readUlimits(s *service, list *model.Node) {
 		switch {
 		case n.Key != "nofile":
 			limit := strings.ReplaceAll(strings.Join(slices.Compact([]string{soft.Text, hard.Text}), ":"), "-1", "unlimited")
-			unlessLegacy(fieldReader(func(a *intent.App, n *model.Node) { put(&a.Run.Ulimits, n.Key, limit) }))(s, n)
+			skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { put(&a.Run.Ulimits, n.Key, limit) }))(s, n)
 		case hard.Text == "-1":
 			s.app.Run.OpenFiles = maxOpenFiles
 		default: // nofile takes the hard limit, since a program may raise its soft limit that far

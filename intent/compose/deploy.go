@@ -21,10 +21,10 @@ func readDeploy(s *service, n *model.Node) {
 			"reservations": mappingReader("deploy.resources.reservations.", nil),
 		}),
 		"placement":      mappingReader("deploy.placement.", keyReaders{"constraints": readConstraints, "preferences": readPreferences}),
-		"restart_policy": mappingReader("deploy.restart_policy.", keyReaders{"condition": nil}), // read by finishLifecycle
+		"restart_policy": mappingReader("deploy.restart_policy.", keyReaders{"condition": nil}), // read by setRestartAndDeadlines
 		"update_config": mappingReader("deploy.update_config.", keyReaders{
-			"parallelism": readParallelism, "monitor": readMonitor, "failure_action": readFailureAction,
-			"order": nil, // read by readOrder
+			"parallelism": readParallelism, "monitor": readUpdateMonitorPeriod, "failure_action": readFailureAction,
+			"order": nil, // read by readUpdateOrder
 		}),
 	})
 }
@@ -47,7 +47,8 @@ func readReplicas(s *service, n *model.Node) {
 	}
 }
 
-// readCPUs converts a CPU limit. In the legacy conversion (Options.Earlier) it also reserves that much, as does readMemory.
+// readCPUs converts a CPU limit. The legacy conversion (Options.Earlier) also reserves that much CPU; readMemory treats
+// memory the same way.
 func readCPUs(s *service, n *model.Node) {
 	cores, err := strconv.ParseFloat(n.Text, 64)
 	switch {
@@ -107,7 +108,7 @@ func readParallelism(s *service, n *model.Node) {
 	}
 }
 
-func readMonitor(s *service, n *model.Node) {
+func readUpdateMonitorPeriod(s *service, n *model.Node) {
 	if d, ok := s.parseDuration(n); ok {
 		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) {
 			if a.Update.HealthyFor = d; d > intent.Minute {
@@ -127,9 +128,9 @@ func readFailureAction(s *service, n *model.Node) {
 	}
 }
 
-// readOrder sets update.order. Docker never runs two containers of one name, so a new service with a container_name
+// readUpdateOrder sets update.order. Docker never runs two containers of one name, so a new service with a container_name
 // gets stop-first. An app that is already deployed without stop-first keeps its order.
-func readOrder(s *service) {
+func readUpdateOrder(s *service) {
 	n := s.source.Get("deploy", "update_config", "order")
 	order := n.String()
 	gapless := s.deployed.Name != "" && s.deployed.Update.Order != intent.OrderStopFirst
@@ -137,7 +138,8 @@ func readOrder(s *service) {
 		order = intent.OrderStopFirst
 	}
 
-	// An app without volumes of its own starts first, which would run two databases on the same files.
+	// By default, an app without its own volumes starts the new copy before it stops the old one. On a volume taken over
+	// from another app, that would run two databases on the same files.
 	if order == "" && s.app.Update.Order == "" && !s.app.KeepsData() && s.writesHandedOverVolume() {
 		order = intent.OrderStopFirst
 		if s.deployed.Update.Order != order {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// This file handles behaviour of Docker that a copy does not have, or has only on demand.
+// This file handles differences from Docker: behaviour that a copy lacks, or gets only if the project uses it.
 
 // readTerminal notes that tty and stdin_open are left out. Under Docker they keep a shell alive.
 func readTerminal(s *service, n *model.Node) {
@@ -59,7 +59,7 @@ func (s *service) containerName() string {
 // noteDifferences notes how new services will behave differently than under Docker, where no Compose key is the cause.
 func (p *project) noteDifferences() {
 	added := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool { return s.deployed.Name != "" })
-	if p.SecretSets == nil || p.Earlier || len(added) == 0 { // without a mesh, every service would be new
+	if p.SecretSets == nil || p.Earlier || len(added) == 0 { // SecretSets is nil without a mesh, and every service would then look new
 		return
 	}
 
@@ -72,7 +72,7 @@ func (p *project) noteDifferences() {
 
 	var repeated []string
 	for _, s := range added {
-		if policy := restartNode(s).String(); !s.app.Restart.Never && !s.hasNoCopies() && s.source.Get("profiles").Empty() && (policy == "" || slices.Contains(neverPolicies, policy)) {
+		if policy := restartPolicyNode(s).String(); !s.app.Restart.Never && !s.hasNoCopies() && s.source.Get("profiles").Empty() && (policy == "" || slices.Contains(neverPolicies, policy)) {
 			repeated = append(repeated, s.source.Key)
 		}
 	}

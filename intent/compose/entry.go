@@ -12,18 +12,18 @@ import (
 type Entry struct {
 	Dir   bool
 	Files int  // the number of files, without markers such as .gitkeep; a lower bound if Large or Data is set
-	Large bool // it is too large to be sent with each version of an app
+	Large bool // the entry exceeds the limits for files that are uploaded with an app
 	Data  bool // it is or contains a database file, or a directory that the user cannot read
 
 	Mode  fs.FileMode // its permissions
 	Owner string      // UID:GID; empty if that is root, or not known
-	Mixed bool        // it contains entries that have another owner, or that everybody may write
+	Mixed bool        // the directory contains entries with another owner, or world-writable ones
 }
 
 // OwnerFS is a file system that knows the owners of its files.
 type OwnerFS interface {
 	fs.FS
-	Owner(fs.FileInfo) string // as Entry.Owner
+	Owner(fs.FileInfo) string // returns UID:GID, or "" if the owner is root or not known
 }
 
 // The limits on local files that are packed and sent with an app.

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// readDeclarations converts the backup targets, notifications, reflexes, host blocks and the ingress in the project's
+// readProjectExtension converts the backup targets, notifications, reflexes, host blocks and the ingress in the project's
 // x-ganglion key. The first three get the project's name as a prefix, so that one file can serve several projects.
-func (p *project) readDeclarations() {
+func (p *project) readProjectExtension() {
 	own := p.model.Root.Get(model.Extension)
 	for _, n := range own.Get("backup_target").All() {
 		if t := (intent.BackupTarget{}); decodeBlock(p, n, &t) {
@@ -102,9 +102,9 @@ func (p *project) failIf(n *model.Node, err error) {
 	}
 }
 
-// effectiveBlock returns the service's x-ganglion block with this key, completed by the entries of the project's block.
+// mergedExtensionBlock returns the service's x-ganglion block with this key, completed by the entries of the project's block.
 // It returns nil if neither has the block.
-func (s *service) effectiveBlock(key string) *model.Node {
+func (s *service) mergedExtensionBlock(key string) *model.Node {
 	own, common := s.source.Get(model.Extension, key), s.project.model.Root.Get(model.Extension, key)
 	switch {
 	case own == nil:
@@ -117,16 +117,16 @@ func (s *service) effectiveBlock(key string) *model.Node {
 
 // readUpdate applies x-ganglion.update on top of the update settings from the standard Compose keys.
 func readUpdate(s *service) {
-	n, update := s.effectiveBlock("update"), s.app.Update
+	n, update := s.mergedExtensionBlock("update"), s.app.Update
 	if n != nil && decodeBlock(s.project, n, &update) {
 		s.changeOrRefuse(n, func(a *intent.App) { a.Update = update })
 	}
 }
 
-// readPlace adds x-ganglion.place to the placement constraints of a service. A name in with or avoid means the service
-// of that name if there is one, and otherwise an app.
+// readPlace adds x-ganglion.place to the placement constraints of a service. A name in place.with or place.avoid means the
+// service of that name if there is one, and otherwise an app.
 func readPlace(s *service) {
-	n, place := s.effectiveBlock("place"), s.app.Place
+	n, place := s.mergedExtensionBlock("place"), s.app.Place
 	for _, list := range []*[]string{&place.Require, &place.Prefer, &place.Hosts, &place.Avoid, &place.With, &place.Holders} {
 		*list = slices.Clone(*list)
 	}

@@ -19,8 +19,8 @@ import (
 // This file translates a YAML mapping below x-ganglion to the equivalent HCL block and decodes that, so that YAML and
 // HCL accept the same values.
 
-// blockText is generated HCL text, with the YAML entry that each line comes from.
-type blockText struct {
+// generatedHCL is generated HCL text, with the YAML entry that each line comes from.
+type generatedHCL struct {
 	lines   []string
 	sources []*model.Node
 }
@@ -28,10 +28,10 @@ type blockText struct {
 // decodeBlock decodes a YAML mapping into the struct of an HCL block, and reports whether it succeeded. It records each
 // error as a fatal finding.
 func decodeBlock[T any](p *project, n *model.Node, into *T) bool {
-	var text blockText
+	var text generatedHCL
 	text.addEntries(n, reflect.TypeFor[T]())
 	for _, e := range text.sources {
-		if e.Key != "env" && p.holdsPassword(e) { // a backup target's own validation finds credentials in env
+		if e.Key != "env" && p.holdsPassword(e) { // env is skipped, because BackupTarget.Validate rejects credentials there
 			p.fail(e.Pos, "%s: %s has a password from a variable, which readers of the mesh would see; %s", n.Key, e.Key, passwordAdvice(e.Key))
 			return false
 		}
@@ -65,13 +65,13 @@ func passwordAdvice(key string) string {
 	return "store it with ganglion secret set NAME, and write the name of that secret"
 }
 
-func (b *blockText) addLine(from *model.Node, text string) {
+func (b *generatedHCL) addLine(from *model.Node, text string) {
 	b.lines, b.sources = append(b.lines, text), append(b.sources, from)
 }
 
 // addEntries appends the HCL lines for the entries of the mapping n, whose struct type is t. Package model has already
 // checked their keys and forms.
-func (b *blockText) addEntries(n *model.Node, t reflect.Type) {
+func (b *generatedHCL) addEntries(n *model.Node, t reflect.Type) {
 	for _, f := range fields.Of(t) {
 		e := n.Get(f.Key)
 		switch {
@@ -99,7 +99,7 @@ func actionList(n *model.Node) string {
 	for _, item := range n.Items {
 		call := item.Text
 		if _, problems := hclsyntax.ParseExpression([]byte(call), "", hclv2.InitialPos); problems.HasErrors() || strings.ContainsAny(call, "\r\n") {
-			call = hclString(call) // quoted, a broken call is refused at its own line, and cannot close the list
+			call = hclString(call) // quote a malformed call, so that it fails at its own line and cannot end the list
 		}
 		calls = append(calls, call)
 	}

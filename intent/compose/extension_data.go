@@ -9,18 +9,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// protection converts one kind of data protection for volumes: T is intent.Mirror or intent.Backup.
-type protection[T any] struct {
+// mirrorOrBackupConverter converts one kind of data protection for volumes: T is intent.Mirror or intent.Backup.
+type mirrorOrBackupConverter[T any] struct {
 	key    string
 	field  func(*intent.Volume) **T
-	finish func(*project, *T) // may be nil
+	finish func(*project, *T) // adjusts the decoded block before it is set on volumes; may be nil
 }
 
-// declareProtection gives the apps their mirrors and backups.
-func (p *project) declareProtection() {
-	protection[intent.Mirror]{key: "mirror", field: func(v *intent.Volume) **intent.Mirror { return &v.Mirror }}.declare(p)
-	protection[intent.Backup]{key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget}.declare(p)
-	p.runSteps(noteHostData)
+// declareMirrorsAndBackups gives the apps their mirrors and backups.
+func (p *project) declareMirrorsAndBackups() {
+	mirrorOrBackupConverter[intent.Mirror]{key: "mirror", field: func(v *intent.Volume) **intent.Mirror { return &v.Mirror }}.declare(p)
+	mirrorOrBackupConverter[intent.Backup]{key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget}.declare(p)
+	p.runSteps(noteHostDirsWithoutBackup)
 }
 
 // resolveBackupTarget replaces the name of a backup target that the project declares by its name in the mesh. Any other
@@ -33,7 +33,7 @@ func resolveBackupTarget(p *project, b *intent.Backup) {
 
 // declare gives each app its mirror or backup from the most specific block: that of its volumes, of its service, or of
 // the project. Without any block, the app keeps the setting that it has in the mesh.
-func (k protection[T]) declare(p *project) {
+func (k mirrorOrBackupConverter[T]) declare(p *project) {
 	ofVolumes := k.blocksByVolume(p)
 	for _, s := range p.services {
 		own, blocks := s.source.Get(model.Extension, k.key), ofVolumes[s]
@@ -41,10 +41,10 @@ func (k protection[T]) declare(p *project) {
 		case len(blocks) > 0:
 			k.declareOnVolumes(s, blocks)
 		case n == nil:
-			k.keepDeployed(s)
+			k.keepDeployedSetting(s)
 		case n.Off():
 		case len(s.dataVolumes()) > 0:
-			k.setOnVolumes(s, n, k.carrierVolumes(s)...)
+			k.setOnVolumes(s, n, k.volumesForAppWideSetting(s)...)
 		case own != nil:
 			s.reportFatal(n.Pos, "%s: the service has no volume of its own; put %s on the volume that has the data", model.Extension, k.key)
 		}
@@ -53,7 +53,7 @@ func (k protection[T]) declare(p *project) {
 
 // blocksByVolume returns the mirror or backup blocks on mounts and on named volumes, keyed by the service and the
 // volume that own the files.
-func (k protection[T]) blocksByVolume(p *project) map[*service]map[string]*model.Node {
+func (k mirrorOrBackupConverter[T]) blocksByVolume(p *project) map[*service]map[string]*model.Node {
 	found := map[*service]map[string]*model.Node{}
 	p.runSteps(func(s *service) {
 		for _, m := range s.source.Get("volumes").All() {
@@ -65,7 +65,7 @@ func (k protection[T]) blocksByVolume(p *project) map[*service]map[string]*model
 				continue
 			}
 
-			switch owner, name := s.ownerOf(cleanPath(m.Get("target").String())); {
+			switch owner, name := s.volumeOwnerAt(cleanPath(m.Get("target").String())); {
 			case owner == nil && !n.Off():
 				s.reportFatal(n.Pos, "%s: the mount at %s is no volume of the project, so it can have no %s", model.Extension, quote(m.Get("target").String()), k.key)
 			case owner == nil:
@@ -81,9 +81,9 @@ func (k protection[T]) blocksByVolume(p *project) map[*service]map[string]*model
 	return found
 }
 
-// ownerOf returns the service and the volume that own the files which s mounts at target. The service is nil if there
+// volumeOwnerAt returns the service and the volume that own the files which s mounts at target. The service is nil if there
 // is none.
-func (s *service) ownerOf(target string) (*service, string) {
+func (s *service) volumeOwnerAt(target string) (*service, string) {
 	for name, v := range s.app.Volumes {
 		app, volume, borrows := v.Lender(name)
 		switch {
@@ -99,7 +99,7 @@ func (s *service) ownerOf(target string) (*service, string) {
 	return nil, ""
 }
 
-func (k protection[T]) declareOnVolumes(s *service, blocks map[string]*model.Node) {
+func (k mirrorOrBackupConverter[T]) declareOnVolumes(s *service, blocks map[string]*model.Node) {
 	spared := func(name string) bool { return blocks[name].Off() }
 	for _, name := range slices.Sorted(maps.Keys(blocks)) {
 		if n := blocks[name]; !n.Off() {
@@ -115,9 +115,10 @@ func (s *service) dataVolumes() []string {
 	return slices.DeleteFunc(s.app.OwnVolumes(), func(name string) bool { return s.app.Volumes[name].Path == "" })
 }
 
-// carrierVolumes returns the volumes that carry an app-wide mirror or backup block: those that have one in the mesh, or
-// else the first. A volume that is already deployed is preferred, because a rollback removes a new volume.
-func (k protection[T]) carrierVolumes(s *service) (names []string) {
+// volumesForAppWideSetting returns the volumes on which to set a mirror or backup that covers the whole app. These are the volumes
+// that already have the setting in the mesh, or else the app's first volume. A deployed volume is preferred to a new one,
+// which a rollback would remove.
+func (k mirrorOrBackupConverter[T]) volumesForAppWideSetting(s *service) (names []string) {
 	own := s.app.OwnVolumes()
 	for _, name := range own {
 		if v := s.deployed.Volumes[name]; *k.field(&v) != nil {
@@ -132,7 +133,7 @@ func (k protection[T]) carrierVolumes(s *service) (names []string) {
 }
 
 // setOnVolumes decodes the mirror or backup block n, and sets it on the named volumes.
-func (k protection[T]) setOnVolumes(s *service, n *model.Node, volumes ...string) {
+func (k mirrorOrBackupConverter[T]) setOnVolumes(s *service, n *model.Node, volumes ...string) {
 	var value T
 	if !decodeBlock(s.project, n, &value) {
 		return
@@ -140,10 +141,10 @@ func (k protection[T]) setOnVolumes(s *service, n *model.Node, volumes ...string
 	if k.finish != nil {
 		k.finish(s.project, &value)
 	}
-	s.changeOrRefuse(n, k.assignFunc(&value, volumes))
+	s.changeOrRefuse(n, k.volumeSetter(&value, volumes))
 }
 
-func (k protection[T]) assignFunc(value *T, volumes []string) func(*intent.App) {
+func (k mirrorOrBackupConverter[T]) volumeSetter(value *T, volumes []string) func(*intent.App) {
 	return func(a *intent.App) {
 		for _, name := range volumes {
 			v := a.Volumes[name]
@@ -153,20 +154,21 @@ func (k protection[T]) assignFunc(value *T, volumes []string) func(*intent.App) 
 	}
 }
 
-// keepDeployed gives an app the mirror or backup that it already has in the mesh, and keeps the holders of its mirror.
-func (k protection[T]) keepDeployed(s *service) {
+// keepDeployedSetting gives an app the mirror or backup that it already has in the mesh. It also keeps place.holders, the hosts
+// allowed to store the mirror.
+func (k mirrorOrBackupConverter[T]) keepDeployedSetting(s *service) {
 	var value *T
-	for _, v := range s.deployed.Volumes { // all volumes that have one have the same
+	for _, v := range s.deployed.Volumes { // all volumes that declare a mirror, or a backup, declare the same one
 		value = cmp.Or(value, *k.field(&v))
 	}
-	volumes := k.carrierVolumes(s)
+	volumes := k.volumesForAppWideSetting(s)
 	if value == nil || len(volumes) == 0 {
 		return
 	}
 
 	err := s.changeIfValid(func(a *intent.App) {
-		k.assignFunc(value, volumes)(a)
-		if _, mirrored := a.Mirror(); mirrored && s.effectiveBlock("place").Get("holders") == nil {
+		k.volumeSetter(value, volumes)(a)
+		if _, mirrored := a.Mirror(); mirrored && s.mergedExtensionBlock("place").Get("holders") == nil {
 			a.Place.Holders = s.deployed.Place.Holders
 		}
 	})
@@ -178,8 +180,8 @@ func (k protection[T]) keepDeployed(s *service) {
 	s.note(s.source.Pos, "the app keeps its %s, which the file does not declare; to end it, write %s: {%[1]s: false}", k.key, model.Extension)
 }
 
-// noteHostData notes each writable host directory of a service that has a backup, because the backup does not cover it.
-func noteHostData(s *service) {
+// noteHostDirsWithoutBackup notes each writable host directory of a service that has a backup, because the backup does not cover it.
+func noteHostDirsWithoutBackup(s *service) {
 	n := cmp.Or(s.source.Get(model.Extension, "backup"), s.project.model.Root.Get(model.Extension, "backup"))
 	if _, saved := s.app.Backup(); !saved && (n == nil || n.Off()) {
 		return

@@ -19,7 +19,7 @@ func readPortsAndChecks(s *service) {
 
 	declared, list, ok := maps.Clone(s.app.Ports), slices.Clone(s.app.Checks), true
 	for _, n := range ports.All() {
-		former := s.extendedPort(ports, n)
+		former := s.portNameForExtension(ports, n)
 		port := declared[former]
 		ok = decodeBlock(s.project, n, &port) && ok
 		delete(declared, former)
@@ -41,9 +41,10 @@ func readPortsAndChecks(s *service) {
 	}
 }
 
-// extendedPort returns the name of the port, from ports or expose, that the x-ganglion.port block n extends: the port
-// with the block's name, or else the first with its number. If there is none, it returns the name of the block.
-func (s *service) extendedPort(blocks, n *model.Node) string {
+// portNameForExtension returns the name of the existing port that the x-ganglion.port block n adds settings to. Among the ports from
+// the Compose keys "ports" and "expose", that is the one with the block's name, or else the first with the block's port
+// number. If there is none, it returns the block's name.
+func (s *service) portNameForExtension(blocks, n *model.Node) string {
 	if _, ok := s.app.Ports[n.Key]; !ok {
 		for _, name := range slices.Sorted(maps.Keys(s.app.Ports)) {
 			if s.app.Ports[name].Static == portNumber(n.Get("static").String()) && blocks.Get(name) == nil {

@@ -16,32 +16,34 @@ import (
 // mounts the volume while another service does, the app keeps the files and shares ("lends") them. So no file is
 // copied, and the mirror and the backups stay as they are.
 
-// wasHandedOver reports whether a deployed volume shows files that their own app only lends.
+// wasHandedOver reports whether the deployed volume v mounts another volume whose owning app no longer uses it, and keeps it
+// only for other apps.
 func (p *project) wasHandedOver(name string, v intent.Volume) bool {
 	app, lent, borrows := v.Lender(name)
 	return borrows && slices.ContainsFunc(p.Apps, func(d Declared) bool { return d.Spec.Name == app && lending.IsOnlyLent(d.Spec.Volumes[lent]) })
 }
 
-// writesHandedOverVolume reports whether a service writes to a volume that its owner only lends.
+// writesHandedOverVolume reports whether the service writes to a volume that its owning app no longer uses, and keeps only
+// for other apps.
 func (s *service) writesHandedOverVolume() bool {
 	for _, v := range s.app.Volumes { // order does not matter
-		if owner, name := s.ownerOf(v.Path); owner != nil && !v.ReadOnly && lending.IsOnlyLent(owner.app.Volumes[name]) {
+		if owner, name := s.volumeOwnerAt(v.Path); owner != nil && !v.ReadOnly && lending.IsOnlyLent(owner.app.Volumes[name]) {
 			return true
 		}
 	}
 	return false
 }
 
-// ownedVolume names a deployed volume that has files of its own, and its app.
+// ownedVolume identifies a deployed volume that holds its own data, by its app and its name.
 type ownedVolume struct {
 	app  intent.App
 	name string
 }
 
-// lendingMounts returns an extra mount for each deployed app that holds the files of a named volume which now only
-// other services mount.
-func (p *project) lendingMounts(mounts []*mount) (extra []*mount) {
-	users := map[string][]*mount{} // by the name of the volume
+// mountsKeptForOtherApps handles named volumes whose data is in a deployed app that no longer mounts them, while other services do.
+// It returns an extra mount for each, so that the app keeps the volume and shares it.
+func (p *project) mountsKeptForOtherApps(mounts []*mount) (extra []*mount) {
+	users := map[string][]*mount{} // the mounts of each named volume, by the volume's name
 	for _, m := range mounts {
 		if name, _, _ := strings.Cut(m.source, "/"); m.kind == kindVolume && name != "" {
 			users[name] = append(users[name], m)
@@ -56,7 +58,7 @@ func (p *project) lendingMounts(mounts []*mount) (extra []*mount) {
 		if !found {
 			continue
 		}
-		if s := p.lenderFor(owned, users[name][0]); s != nil {
+		if s := p.serviceHoldingVolume(owned, users[name][0]); s != nil {
 			m := &mount{service: s, at: users[name][0].at, kind: kindVolume, source: name, store: "volume:" + name, readOnly: true}
 			m.lentVolume, m.target = owned.name, path.Join(lending.Dir, owned.name)
 			extra = append(extra, m)
@@ -65,8 +67,9 @@ func (p *project) lendingMounts(mounts []*mount) (extra []*mount) {
 	return extra
 }
 
-// findOwnedVolume finds the deployed volume that holds the files of a named volume. That is the volume that one of
-// users already mounts with "from", or else the project's only volume of that name that no mount uses.
+// findOwnedVolume finds the deployed volume that holds the data of a Compose named volume. users are the mounts of the named
+// volume. If one of them already mounts a deployed volume through "from", that is the result. Otherwise it is the project's
+// unmounted volume of the same name, if there is exactly one.
 func (p *project) findOwnedVolume(volume string, users, mounts []*mount) (_ ownedVolume, found bool) {
 	var candidates []ownedVolume
 	for _, d := range p.Apps {
@@ -80,7 +83,7 @@ func (p *project) findOwnedVolume(volume string, users, mounts []*mount) (_ owne
 			case d.Set != p.Set || slices.ContainsFunc(mounts, mounted):
 			case slices.ContainsFunc(users, borrows):
 				return ownedVolume{d.Spec, name}, true
-			case name == plainName(volume) && v.Path != "" && v.Source == "" && v.File == "" && !p.isInactive(d.Spec):
+			case name == sanitizeName(volume) && v.Path != "" && v.Source == "" && v.File == "" && !p.isInactive(d.Spec):
 				candidates = append(candidates, ownedVolume{d.Spec, name})
 			}
 		}
@@ -96,9 +99,10 @@ func (p *project) isInactive(a intent.App) bool {
 	return slices.ContainsFunc(p.model.Inactive, func(n *model.Node) bool { return n.Key == a.Service })
 }
 
-// lenderFor returns the service for the app that holds the volume which user mounts. If the files no longer have that
-// service, lenderFor adds one without copies. It returns nil if the app is to keep running unchanged.
-func (p *project) lenderFor(owned ownedVolume, user *mount) *service {
+// serviceHoldingVolume returns the service whose app holds the given deployed volume; user is a mount that needs the volume. If the
+// Compose files no longer have that service, serviceHoldingVolume adds one without copies. It returns nil if the app is to keep running
+// unchanged.
+func (p *project) serviceHoldingVolume(owned ownedVolume, user *mount) *service {
 	app, volume := owned.app, owned.app.Volumes[owned.name]
 	if i := slices.IndexFunc(p.services, func(s *service) bool { return s.deployed.Name == app.Name }); i >= 0 {
 		if !lending.IsOnlyLent(volume) {
@@ -118,8 +122,8 @@ func (p *project) lenderFor(owned ownedVolume, user *mount) *service {
 		return nil
 	}
 
-	// The app stays, without copies, only to keep the files of the volume. It names its image by the digest, so that
-	// no service falls back to this image as the one that its tag had last.
+	// The app stays, without copies, only to keep the files of the volume. It names its image by digest and not by tag.
+	// Otherwise another service could fall back to this image as the last known one for that tag.
 	run := intent.Run{Image: cmp.Or(app.Run.Digest, app.Run.Image), Digest: app.Run.Digest, Layers: app.Run.Layers, Command: app.Run.Command[:min(len(app.Run.Command), 1)], User: app.Run.User, Network: intent.NetworkNone}
 	s := &service{
 		project: p, source: &model.Node{Pos: user.at, Key: app.Service}, deployed: app, onlyHoldsVolume: true,

@@ -14,7 +14,7 @@ func readHealthcheck(s *service, n *model.Node) {
 	check := intent.Check{Type: intent.CheckExec, Every: 30 * intent.Second, Timeout: 30 * intent.Second, Failures: 3, Live: new(false)}
 	switch {
 	case n.Get("disable").True(), len(test) > 0 && test[0].Text == "NONE":
-		s.app.Checks = []intent.Check{{Type: intent.CheckProcess}} // an app without a check gets the image's
+		s.app.Checks = []intent.Check{{Type: intent.CheckProcess}} // without any check, the app would inherit the image's HEALTHCHECK
 		return
 	case len(test) == 0:
 		if slices.ContainsFunc(n.Entries, func(e *model.Node) bool { return e.Key != "disable" }) {

@@ -34,8 +34,10 @@ func usesHostGateway(a intent.App) bool {
 	return slices.Contains(slices.Collect(maps.Values(a.Run.ExtraHosts)), intent.HostGateway)
 }
 
-// usedHostBefore reports whether the deployed app already uses the network of its host, or reaches its host at host-gateway.
-func (s *service) usedHostBefore() bool { return s.hadHostNetwork() || usesHostGateway(s.deployed) }
+// deployedWithHostAccess reports whether the deployed app already uses the network of its host, or reaches its host at host-gateway.
+func (s *service) deployedWithHostAccess() bool {
+	return s.hadHostNetwork() || usesHostGateway(s.deployed)
+}
 
 // groupOnHostNetwork places the services with network_mode: host on one host, because they reach each other at
 // 127.0.0.1. Services that reach them at host-gateway join the group. Deployed apps that run apart stay apart, because
@@ -48,7 +50,7 @@ func (p *project) groupOnHostNetwork() {
 		return
 	}
 
-	first := groupAnchor(members)
+	first := choosePlacementAnchor(members)
 	var before []intent.App
 	for _, d := range p.Apps {
 		before = append(before, d.Spec)
@@ -56,7 +58,7 @@ func (p *project) groupOnHostNetwork() {
 
 	together, joined := groupOf(first.app.Name, before), []*service{first}
 	for _, s := range members {
-		if s == first || s.usedHostBefore() && !slices.Contains(together, s.app.Name) || slices.ContainsFunc(joined, s.conflictsWith) {
+		if s == first || s.deployedWithHostAccess() && !slices.Contains(together, s.app.Name) || slices.ContainsFunc(joined, s.cannotShareHostWith) {
 			continue
 		}
 		if joined = append(joined, s); !slices.Contains(s.app.Partners(), first.app.Name) && !slices.Contains(first.app.Partners(), s.app.Name) {
@@ -65,16 +67,17 @@ func (p *project) groupOnHostNetwork() {
 	}
 
 	for _, s := range joined {
-		leaveImagePortsToOne(s, joined)
+		dedupeImagePortsInGroup(s, joined)
 	}
 }
 
-// groupAnchor returns the member that the others name in place.with. The choice is the same at each apply.
-func groupAnchor(members []*service) *service {
+// choosePlacementAnchor picks the service that all other members of a host-network group name in place.with. The choice is the same at
+// each apply.
+func choosePlacementAnchor(members []*service) *service {
 	named := func(s *service) bool {
 		return slices.ContainsFunc(members, func(o *service) bool { return slices.Contains(o.deployed.Place.With, s.app.Name) })
 	}
-	for _, fits := range []func(*service) bool{named, (*service).usedHostBefore} {
+	for _, fits := range []func(*service) bool{named, (*service).deployedWithHostAccess} {
 		if i := slices.IndexFunc(members, fits); i >= 0 {
 			return members[i]
 		}
@@ -82,7 +85,8 @@ func groupAnchor(members []*service) *service {
 	return members[0]
 }
 
-// groupOf returns the group that an app has among apps, or nil.
+// groupOf returns the names of the apps that must share a host with the named app, including itself. It returns nil if that
+// app is not in apps.
 func groupOf(name string, apps []intent.App) []string {
 	partners := map[string][]string{}
 	for _, a := range apps {
@@ -96,8 +100,8 @@ func groupOf(name string, apps []intent.App) []string {
 	return nil
 }
 
-// conflictsWith reports whether two services cannot share a host, because of their placement rules or a common host port.
-func (s *service) conflictsWith(o *service) bool {
+// cannotShareHostWith reports whether two services cannot share a host, because of their placement rules or a common host port.
+func (s *service) cannotShareHostWith(o *service) bool {
 	x, y := s.app.Place, o.app.Place
 	mine, others := slices.Concat(x.Require, x.NamedHosts()), slices.Concat(y.Require, y.NamedHosts())
 	if len(mine) > 0 && len(others) > 0 && !slices.Equal(mine, others) || slices.Contains(x.Avoid, o.app.Name) || slices.Contains(y.Avoid, s.app.Name) {
@@ -107,10 +111,10 @@ func (s *service) conflictsWith(o *service) bool {
 		slices.ContainsFunc(slices.Collect(maps.Values(s.app.Ports)), func(p intent.Port) bool { return portNameOf(o, p.Static) != "" })
 }
 
-// leaveImagePortsToOne sets NoExpose on s if another member with the same image should get the image's ports. If both
-// took them, no host could run the group. A member with ports or routes is preferred, then one that has the ports in
-// the mesh, then one that runs the image's command.
-func leaveImagePortsToOne(s *service, members []*service) {
+// dedupeImagePortsInGroup sets NoExpose on s if another service of its host-network group has the same image, and should get
+// the ports that the image exposes. If both took them, no host could run the group. The ports go to a service that declares
+// ports or routes, or else to one that is already deployed with them, or else to one that runs the image's default command.
+func dedupeImagePortsInGroup(s *service, members []*service) {
 	rank := func(s *service) int {
 		return slices.Index([]bool{len(s.app.Ports)+len(s.app.Routes) > 0, s.hadHostNetwork() && !s.deployed.Run.NoExpose, !s.hasOwnCommand(), true}, true)
 	}

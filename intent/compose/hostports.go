@@ -25,7 +25,7 @@ func declareHostPorts(s *service, m portMapping) {
 		addHostPort(s, m.at, intent.Port{Static: number, Protocol: m.protocol}, m.label)
 	}
 
-	if !s.project.HostNetwork { // Docker translates no port with network_mode: host either
+	if !s.project.HostNetwork { // the service chose network_mode: host, where Docker maps no ports either
 		return
 	}
 	if m.published != "" && portNumber(m.published) != m.target {
@@ -54,8 +54,8 @@ func addHostPort(s *service, at model.Pos, port intent.Port, label string) strin
 	return name
 }
 
-// noteSharedPorts notes port conflicts that arise on the host's network, where containers with separate networks had none.
-func noteSharedPorts(s *service) {
+// noteHostPortConflicts notes port conflicts that arise on the host's network, where containers with separate networks had none.
+func noteHostPortConflicts(s *service) {
 	for _, name := range slices.Sorted(maps.Keys(s.portLines)) {
 		number := s.app.Ports[name].Static
 		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && !o.hasNoCopies() && portNameOf(o, number) != "" })
@@ -69,8 +69,8 @@ func noteSharedPorts(s *service) {
 	}
 }
 
-// imagePorts are the ports of well-known images, by the last part of their names. Compose files
-// seldom list them, and a reference needs a port.
+// imagePorts holds the default ports of well-known images, by the last part of the image name. Compose files seldom list
+// these ports, but a reference such as ${app.db.pg} needs one.
 var imagePorts = map[string]int{
 	"postgres": 5432, "postgresql": 5432, "postgis": 5432, "pgvector": 5432, "timescaledb": 5432,
 	"mysql": 3306, "mariadb": 3306, "mongo": 27017, "mongodb": 27017,
@@ -86,9 +86,9 @@ func imagePort(s *service) int {
 // hasOwnCommand reports whether the service replaces the command of its image.
 func (s *service) hasOwnCommand() bool { return len(s.app.Run.Command)+len(s.app.Run.Args) > 0 }
 
-// avoidImagePorts keeps a worker service from taking the ports of a server with the same image. An app without ports
+// avoidImagePortConflict keeps a worker service from taking the ports of a server with the same image. An app without ports
 // gets those of its image, and the two could then never share a host.
-func avoidImagePorts(s *service) {
+func avoidImagePortConflict(s *service) {
 	if len(s.app.Ports) > 0 || s.app.Once || s.hasNoCopies() || s.app.Run.Image == blankImage {
 		return
 	}

@@ -38,14 +38,14 @@ func readImage(s *service) {
 		return
 	}
 	s.app.Run.Image = name
-	if !build.Empty() && (image.String() == "" || !shouldPullInstead(s, build)) {
-		unlessLegacy(readBuild)(s, build)
+	if !build.Empty() && (image.String() == "" || !shouldPullInsteadOfBuild(s, build)) {
+		skipInLegacyConversion(readBuild)(s, build)
 	}
 }
 
-// shouldPullInstead reports whether a service with both image and build pulls its image and skips the build. It does so
+// shouldPullInsteadOfBuild reports whether a service with both image and build pulls its image and skips the build. It does so
 // if the Dockerfile is not on this machine.
-func shouldPullInstead(s *service, build *model.Node) bool {
+func shouldPullInsteadOfBuild(s *service, build *model.Node) bool {
 	context := cmp.Or(build.Get("context").String(), ".")
 	if !isLocal(context) && !path.IsAbs(context) || build.Get("dockerfile_inline") != nil {
 		return false
@@ -118,7 +118,7 @@ func buildArg(s *service, n *model.Node) string {
 	return n.Text
 }
 
-// readPullPolicy converts the policies always, missing and never. Those that depend on the time of the last pull are
+// readPullPolicy converts the pull policies "always", "missing" and "never". Time-based policies such as "daily" are
 // ignored, so the registry is asked at each apply, as for a service without a policy.
 func readPullPolicy(s *service, n *model.Node) {
 	switch {

@@ -14,18 +14,18 @@ import (
 // the mesh already has.
 const KeptValue = "kept-by-the-mesh-5d41402abc4b2a76"
 
-// KeptVariables returns the unset variables whose secrets the project's deployed apps use. Those secrets must be kept:
-// a checkout without a .env file does not mean that the user wants them emptied.
+// KeptVariables returns the variables that are unset now, but whose earlier values the project's deployed apps use as
+// secrets. Those secrets must be kept: a checkout without a .env file does not mean that the user wants them emptied.
 func KeptVariables(m *model.Project, o Options) (names []string) {
 	p := &project{Options: o}
-	var converted *Result // with the variables unset
+	var converted *Result // the project as converted with these variables unset; computed on first use
 	for _, variable := range m.Unset {
 		for _, d := range o.Apps {
 			if d.Set != o.Set || p.secretOfVariable(d.Spec, variable) == "" {
 				continue
 			}
 			if converted == nil {
-				result, _ := Apps(m, o) // a refused project has no secrets, so each one counts as lost
+				result, _ := Apps(m, o) // on an error the result has no secrets, so every secret counts as lost
 				converted = &result
 			}
 			if p.losesSecret(d.Spec, variable, *converted) {
@@ -37,8 +37,8 @@ func KeptVariables(m *model.Project, o Options) (names []string) {
 	return names
 }
 
-// losesSecret reports whether a deployed app would lose the secret of a variable. It would not if the secret only has
-// the variable's name, and comes from an env_file or from the key secrets.
+// losesSecret reports whether applying next would take from a deployed app the secret that holds a variable's value. A
+// secret that is merely named like the variable, and comes from an env_file or from the Compose key "secrets", is not lost.
 func (p *project) losesSecret(deployed intent.App, variable string, next Result) bool {
 	secret := p.secretOfVariable(deployed, variable)
 	i := slices.IndexFunc(next.Intents.Apps, func(a intent.App) bool { return a.Name == deployed.Name })
@@ -49,7 +49,7 @@ func (p *project) losesSecret(deployed intent.App, variable string, next Result)
 	return countText(next.Intents.Apps[i], placeholder) < countText(deployed, placeholder)
 }
 
-// secretOfVariable returns the secret in which a deployed app has the value of a variable, or "".
+// secretOfVariable returns the name of the deployed app's secret that holds the value of a Compose variable, or "".
 func (p *project) secretOfVariable(app intent.App, variable string) string {
 	for _, label := range []string{app.Service + "-" + variable, variable} {
 		name := p.secretName(label, func(string) bool { return false })
@@ -60,12 +60,13 @@ func (p *project) secretOfVariable(app intent.App, variable string) string {
 	return ""
 }
 
-func (p *project) isKept(variable string) bool {
+func (p *project) keepsDeployedSecret(variable string) bool {
 	return p.passwords[model.Part{Text: KeptValue, Variable: variable}]
 }
 
-// refuseStandIns refuses each service that has KeptValue in a key that takes no secret, such as a build argument.
-func (p *project) refuseStandIns() {
+// refuseUnsetPasswords refuses each service in which KeptValue, the stand-in for an unset password, has ended up in a field that
+// cannot refer to a secret, such as a build argument.
+func (p *project) refuseUnsetPasswords() {
 	const text = "a password is not set, and stands in a key that cannot take the mesh's secret; set it in .env or in the environment"
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(p.passwords)), func(part model.Part) bool { return part.Text == KeptValue }) {
 		return

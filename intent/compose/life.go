@@ -15,7 +15,7 @@ import (
 // default after_timeout is too short for the first start of a database followed by a migration.
 const dependencyTimeout = 5 * intent.Minute
 
-// readDependencies converts depends_on to after. Package model has already added the dependencies that links,
+// readDependencies converts depends_on to App.After. Package model has already added the dependencies that links,
 // volumes_from and network_mode imply.
 func readDependencies(s *service) {
 	for _, n := range s.source.Get("depends_on").All() {
@@ -40,7 +40,7 @@ func readDependencies(s *service) {
 	}
 }
 
-// startsAfter reports whether s is the service first, or depends on it directly or indirectly.
+// startsAfter reports whether s depends on the given service, directly or indirectly, or is that service.
 func (s *service) startsAfter(first *service, seen map[*service]bool) bool {
 	if seen[s] {
 		return false
@@ -49,9 +49,9 @@ func (s *service) startsAfter(first *service, seen map[*service]bool) bool {
 	return s == first || slices.ContainsFunc(s.after, func(o *service) bool { return o.startsAfter(first, seen) })
 }
 
-// finishLifecycle sets the app's restart policy, update deadline and dependency timeout. It needs the results of all
+// setRestartAndDeadlines sets the app's restart policy, update deadline and dependency timeout. It needs the results of all
 // other keys.
-func finishLifecycle(s *service) {
+func setRestartAndDeadlines(s *service) {
 	readRestart(s)
 
 	// A slow start that the healthcheck tolerates must not fail the update.
@@ -68,8 +68,8 @@ func finishLifecycle(s *service) {
 	}
 }
 
-// restartNode returns the restart policy of a service, or nil.
-func restartNode(s *service) *model.Node {
+// restartPolicyNode returns the restart policy of a service, or nil.
+func restartPolicyNode(s *service) *model.Node {
 	return cmp.Or(s.source.Get("deploy", "restart_policy", "condition"), s.source.Get("restart"))
 }
 
@@ -78,9 +78,10 @@ var (
 	alwaysPolicies = []string{"always", "unless-stopped", "any"}
 )
 
-// readRestart chooses between a service and a job. A copy that fails is restarted under any policy.
+// readRestart converts the restart policy, and decides whether the app is long-running or a job. A failed copy of a
+// long-running app is restarted under any policy.
 func readRestart(s *service) {
-	n := restartNode(s)
+	n := restartPolicyNode(s)
 	at := cmp.Or(n, s.source).Pos
 	policy, retries, _ := strings.Cut(n.String(), ":")
 	if s.mustComplete || s.project.Earlier && looksLikeJob(s, policy) {
@@ -120,6 +121,6 @@ func looksLikeJob(s *service, policy string) bool {
 	}
 	// An explicit restart: "no" marks a job only if other services of the project are always restarted.
 	return slices.ContainsFunc(s.project.services, func(o *service) bool {
-		return slices.Contains(alwaysPolicies, restartNode(o).String())
+		return slices.Contains(alwaysPolicies, restartPolicyNode(o).String())
 	})
 }

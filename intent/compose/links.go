@@ -19,7 +19,7 @@ import (
 type serviceAddress struct {
 	from, to        int // the byte range of the name and its port in the text
 	host            string
-	port            int    // 0: none
+	port            int    // the port that follows the hostname, or 0 if there is none
 	inURL           bool   // the name follows :// or @
 	afterHostOption bool   // the name follows -h, --host or host=
 	scheme          string // the URL scheme without a driver suffix: postgresql for postgresql+asyncpg
@@ -28,14 +28,14 @@ type serviceAddress struct {
 // hostCandidate matches a word that may be a hostname. The groups are scheme, user, host and port.
 var hostCandidate = lazyregexp.New(`(?:([A-Za-z][\w+.-]{0,30})://)?([^\s/@,=]{0,200}@)?([\w.-]+)(?::([0-9]+))?`)
 
-// hostOption matches the end of a text after which a host follows.
+// hostOption matches text that ends in an option whose value is a hostname, such as -h, --host or host=.
 var hostOption = lazyregexp.New(`(?i)(?:(?:^|\s)(?:-h|--[a-z-]*host)\s+|host=)$`)
 
 // findAddresses finds the hostnames of services in text, except within paths and longer words. before is the previous
 // word of a command.
 func findAddresses(p *project, before, text string) (found []serviceAddress) {
 	if p.searchedBytes += len(text); p.searchedBytes > intent.MaxSpec {
-		return nil // Apps refuses the project
+		return nil // too much text to search; Apps will refuse the project as too large
 	}
 
 	for _, m := range hostCandidate().FindAllStringSubmatchIndex(text, -1) {
@@ -86,15 +86,15 @@ var (
 // meshDNSName returns the DNS name of the app's service address, assuming that the mesh has the default name, main.
 func meshDNSName(s *service) string { return s.app.Name + ".main.internal" }
 
-// linkText replaces the addresses of other services in text by references such as ${app.db.pg}. It notes the names that
+// rewriteServiceAddresses replaces the addresses of other services in text by references such as ${app.db.pg}. It notes the names that
 // it cannot replace with certainty. field is the key or the variable that holds the text. In a command, before is the
 // word that precedes the text.
-func linkText(s *service, at model.Pos, field, before, text string) string {
+func rewriteServiceAddresses(s *service, at model.Pos, field, before, text string) string {
 	var out strings.Builder
 	done := 0
 	for _, a := range findAddresses(s.project, before, text) {
 		other := s.project.servicesByHost[a.host][0]
-		switch link := linkAddress(s, at, field, a); {
+		switch link := referenceForAddress(s, at, field, a); {
 		case link != "":
 			out.WriteString(text[done:a.from] + link)
 			done = a.to
@@ -107,30 +107,31 @@ func linkText(s *service, at model.Pos, field, before, text string) string {
 	return out.String() + text[done:]
 }
 
-// linkAddress returns the reference that replaces an address, or "" if it is not certain that the address means another
+// referenceForAddress returns the reference that replaces an address, or "" if it is not certain that the address means another
 // service.
-func linkAddress(s *service, at model.Pos, field string, a serviceAddress) string {
+func referenceForAddress(s *service, at model.Pos, field string, a serviceAddress) string {
 	owners := s.project.servicesByHost[a.host]
 	other, number := owners[0], cmp.Or(a.port, schemePorts[a.scheme])
 	switch {
-	case len(owners) > 1 || other == s || slices.Contains(tlsSchemes, a.scheme): // a TLS certificate is valid only for the name
+	case len(owners) > 1 || other == s || slices.Contains(tlsSchemes, a.scheme): // a TLS address keeps its hostname, which the certificate must match
 	case number == 0 && (a.inURL || a.afterHostOption):
-		return useHost(s, other, at, field)
+		return ensureHostReference(s, other, at, field)
 	case number == 0:
-	case a.inURL || a.afterHostOption || servicePort(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(field): // "redis:7" may be an image
-		if port := usePort(s, other, at, number); port != "" {
+	case a.inURL || a.afterHostOption || servicePort(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(field): // NAME:NUMBER alone is not enough, because "redis:7" may be an image
+		if port := ensureServicePort(s, other, at, number); port != "" {
 			return intent.AppRef(other.app.Name).Addr(port)
 		}
 	}
 	return ""
 }
 
-// useHost returns the host at which s reaches other, for a program that chooses the port itself.
-// All ports of an app share its service address, and keep their static numbers there.
-func useHost(s, other *service, at model.Pos, field string) string {
+// ensureHostReference returns the text that replaces the other service's hostname where s names no port: usually a reference to that
+// service's IP address. The program can add its default port, because all ports of an app share one service address and keep
+// their static numbers there.
+func ensureHostReference(s, other *service, at model.Pos, field string) string {
 	other.isNeeded, other.isReached = true, true
 	if number := imagePort(other); number > 0 && len(other.app.Ports) == 0 {
-		usePort(s, other, at, number)
+		ensureServicePort(s, other, at, number)
 	}
 	if len(other.app.Ports) == 0 {
 		s.note(at, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip.Quoted(field), meshDNSName(other), other.app.Name)
@@ -141,9 +142,9 @@ func useHost(s, other *service, at model.Pos, field string) string {
 	return ref.Host(port)
 }
 
-// usePort returns the name of the port at which s reaches other, or "". Under Docker, containers also reach ports that
-// the file does not list, so usePort declares a missing one.
-func usePort(s, other *service, at model.Pos, number int) string {
+// ensureServicePort records that s connects to the other service at a port number, and returns the name of that port, or "". Under
+// Docker, containers also reach ports that the file does not list, so ensureServicePort declares a missing one.
+func ensureServicePort(s, other *service, at model.Pos, number int) string {
 	other.isNeeded, other.isReached = true, true
 	if name := servicePort(other, number); name != "" {
 		return name
@@ -165,20 +166,20 @@ func servicePort(s *service, number int) string {
 	return portNameOf(s, number)
 }
 
-// linkCommand replaces the addresses of other services in the words of a command.
-func linkCommand(s *service, n *model.Node, argv []string) {
+// rewriteAddressesInCommand replaces the addresses of other services in the words of a command.
+func rewriteAddressesInCommand(s *service, n *model.Node, argv []string) {
 	for i, word := range argv {
 		if i > 0 {
-			argv[i] = linkText(s, n.Pos, n.Key, argv[i-1], word)
+			argv[i] = rewriteServiceAddresses(s, n.Pos, n.Key, argv[i-1], word)
 		} else if strings.ContainsAny(word, ":= ") { // a plain first word is a program or a subcommand
-			argv[i] = linkText(s, n.Pos, n.Key, "", word)
+			argv[i] = rewriteServiceAddresses(s, n.Pos, n.Key, "", word)
 		}
 	}
 }
 
-// linkCheck replaces the service's own name in its check by localhost. A service address leads only
+// pointChecksAtLocalhost replaces the service's own name in its check by localhost. A service address leads only
 // to ready copies, so a check that asked its own app there would never pass.
-func linkCheck(s *service) {
+func pointChecksAtLocalhost(s *service) {
 	for _, check := range s.app.Checks {
 		for i := 1; i < len(check.Command); i++ {
 			var out strings.Builder
@@ -198,18 +199,18 @@ func linkCheck(s *service) {
 	}
 }
 
-// linkEnvironment replaces the addresses of other services in env.
-func linkEnvironment(s *service, env map[string]string, places map[string]model.Pos) {
+// rewriteAddressesInEnv replaces the addresses of other services in env.
+func rewriteAddressesInEnv(s *service, env map[string]string, places map[string]model.Pos) {
 	written := maps.Clone(env)
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if at := places[name]; env[name] == written[name] && !linkHost(s, at, name, env) {
-			env[name] = linkText(s, at, name, "", env[name])
+		if at := places[name]; env[name] == written[name] && !rewriteHostAndPortVars(s, at, name, env) {
+			env[name] = rewriteServiceAddresses(s, at, name, "", env[name])
 		}
 	}
 }
 
-// linkHost converts a pair of variables such as DB_HOST=db and DB_PORT to references, and reports whether it did.
-func linkHost(s *service, at model.Pos, name string, env map[string]string) bool {
+// rewriteHostAndPortVars converts a pair of variables such as DB_HOST=db and DB_PORT to references, and reports whether it did.
+func rewriteHostAndPortVars(s *service, at model.Pos, name string, env map[string]string) bool {
 	m, owners := hostVariable().FindStringSubmatch(name), s.project.servicesByHost[env[name]]
 	if m == nil || len(owners) != 1 || owners[0] == s {
 		return false
@@ -219,12 +220,12 @@ func linkHost(s *service, at model.Pos, name string, env map[string]string) bool
 	ref := intent.AppRef(other.app.Name)
 	// PORT without a prefix is usually the port of the program itself.
 	if number := portNumber(env[portVariable]); number > 0 && m[1] != "" {
-		port := usePort(s, other, at, number)
+		port := ensureServicePort(s, other, at, number)
 		if port != "" {
 			env[name], env[portVariable] = ref.Host(port), ref.Port(port)
 		}
 		return port != ""
 	}
-	env[name] = useHost(s, other, at, name)
+	env[name] = ensureHostReference(s, other, at, name)
 	return true
 }

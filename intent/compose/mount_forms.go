@@ -17,15 +17,15 @@ import (
 
 // The values of x-ganglion.as, by which a user chooses what a bind mount is converted to.
 const (
-	asData   = "data"   // a volume
+	asData   = "data"   // a volume that is not updated from the local files
 	asSource = "source" // a volume that is updated from the local files at each apply
-	asFile   = "file"   // a file of the app
+	asFile   = "file"   // a file or directory that is deployed with the app, in App.Files
 	asBind   = "bind"   // a real bind mount of the host's path
 )
 
-// spreadChosenForms validates the x-ganglion.as of each mount, and copies it to the other mounts of the same path.
+// propagateMountOverrides validates the x-ganglion.as of each mount, and copies it to the other mounts of the same path.
 // asBind also spreads to mounts below that path, so that they still show the same files.
-func spreadChosenForms(all []*mount) {
+func propagateMountOverrides(all []*mount) {
 	for _, m := range slices.DeleteFunc(slices.Clone(all), func(m *mount) bool { return m.chosenForm == "" }) {
 		switch {
 		case !slices.Contains([]string{asData, asSource, asFile, asBind}, m.chosenForm):
@@ -46,7 +46,7 @@ func spreadChosenForms(all []*mount) {
 	}
 }
 
-// settingsPath matches the files that programs read and do not write.
+// settingsPath matches the paths of configuration files, which programs usually only read.
 var settingsPath = lazyregexp.New(`/etc/|\.d/|\.(conf|cnf|env)$`)
 
 // becomesSingleFileVolume reports whether a bind-mounted local file is converted to a volume with just that file. One
@@ -75,9 +75,9 @@ func singleFileName(target string) string {
 	return name[:min(len(name), 100)]
 }
 
-// describeFormAt describes for the user what the app has at the path target, such as a volume or a file, or returns "".
+// describeMountAt describes for the user what the app has at the path target, such as a volume or a file, or returns "".
 // losesWrites is set if the app's writes there do not reach the local path that the user mounted.
-func describeFormAt(a intent.App, target string, local bool) (form string, losesWrites bool) {
+func describeMountAt(a intent.App, target string, local bool) (form string, losesWrites bool) {
 	if _, ok := a.Mounts[target]; ok {
 		return "a path of the host", false
 	}
@@ -118,8 +118,8 @@ func (p *project) describeMounts() (notes []Note) {
 	for _, s := range p.services {
 		var forms []string
 		for _, m := range s.mounts {
-			form, losesWrites := describeFormAt(s.app, m.target, m.kind == kindBind)
-			if was, _ := describeFormAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == was && !p.AllMounts {
+			form, losesWrites := describeMountAt(s.app, m.target, m.kind == kindBind)
+			if was, _ := describeMountAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == was && !p.AllMounts {
 				continue
 			}
 			if forms = append(forms, m.displayName()+" is "+form); losesWrites {

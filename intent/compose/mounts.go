@@ -26,11 +26,11 @@ type mount struct {
 	service  *service
 	at       model.Pos
 	kind     string
-	source   string // a volume with its subpath, or the path of a bind mount; empty for an anonymous volume
+	source   string // volume name and subpath, or the path of a bind mount; empty for an anonymous volume
 	target   string
 	readOnly bool
-	// store identifies the mounted files across all services: "volume:NAME" or "bind:PATH". The store of a subdirectory
-	// begins with that of its parent directory.
+	// store is a key that is equal for all mounts of the same files, in any service: "volume:NAME" or "bind:PATH". The key
+	// of a subdirectory begins with the key of its parent directory.
 	store string
 	local Entry // describes the local path of a bind mount
 
@@ -38,7 +38,7 @@ type mount struct {
 	noCopy          bool
 	isSingleFile    bool   // the source is one file, which becomes a volume
 	isGloballyNamed bool   // the volume is external or explicitly named, so other projects can use it
-	lentVolume      string // set if the Compose files lack this mount: the deployed volume that the app keeps only for other apps
+	lentVolume      string // only for a mount added by mountsKeptForOtherApps: the deployed volume kept for other apps
 }
 
 func cleanPath(p string) string {
@@ -75,7 +75,7 @@ func readVolumes(s *service, list *model.Node) {
 
 		switch dir := s.project.Dir; {
 		case m.kind == kindTmpfs:
-			unlessLegacy(func(s *service, n *model.Node) { addTmpfs(s, n.Pos, m.target, options) })(s, &model.Node{Pos: n.Pos, Key: kindTmpfs})
+			skipInLegacyConversion(func(s *service, n *model.Node) { addTmpfs(s, n.Pos, m.target, options) })(s, &model.Node{Pos: n.Pos, Key: kindTmpfs})
 			continue
 		case m.kind == kindVolume:
 			m.store = "volume:" + cmp.Or(m.source, ":"+s.source.Key+":"+strings.ReplaceAll(m.target, "/", ":"))
@@ -160,7 +160,7 @@ func (p *project) declareMounts() {
 		return
 	}
 
-	spreadChosenForms(all)
+	propagateMountOverrides(all)
 	for _, m := range all {
 		switch {
 		case p.Earlier:
@@ -172,7 +172,7 @@ func (p *project) declareMounts() {
 				hosts = append(hosts, m)
 			}
 		case isLocal(m.source), m.chosenForm != "":
-			if declareLocal(m, all) {
+			if declareLocalBindMount(m, all) {
 				volumes = append(volumes, m)
 			}
 		case !m.readOnly && m.service.deployed.Volumes[m.deployedVolumeName()].Path == m.target:
@@ -183,8 +183,8 @@ func (p *project) declareMounts() {
 		}
 	}
 
-	p.declareVolumes(append(volumes, p.lendingMounts(volumes)...))
-	pinToHostPaths(hosts)
+	p.declareVolumes(append(volumes, p.mountsKeptForOtherApps(volumes)...))
+	pinAppsUsingHostPaths(hosts)
 }
 
 var (
@@ -201,9 +201,9 @@ func (m *mount) isNamedLikeFile() bool {
 
 func (m *mount) isWritable() bool { return !m.readOnly && !scriptsDir().MatchString(m.target) }
 
-// declareLocal converts the bind mount of a local path to a file of the app. It returns true instead if the path has to
-// be a volume, because a service writes to it or the user has chosen so.
-func declareLocal(m *mount, all []*mount) (volume bool) {
+// declareLocalBindMount converts the bind mount of a local path to an entry of App.Files. If the path has to be a volume, because a
+// service writes to it or the user has chosen so, it declares nothing and returns true.
+func declareLocalBindMount(m *mount, all []*mount) (volume bool) {
 	s, source := m.service, m.service.project.localPath(m.source)
 	var err error
 	m.local, err = s.project.Examine(source)
@@ -283,9 +283,9 @@ func declareHostPath(m *mount, source string) bool {
 	return declared && !zone && !systemPath().MatchString(source) && !s.app.PerHost
 }
 
-// pinToHostPaths keeps each app that writes to a host directory on that host, by giving the app a volume. It places the
+// pinAppsUsingHostPaths keeps each app that writes to a host directory on that host, by giving the app a volume. It places the
 // other users of the directory on the same host.
-func pinToHostPaths(mounts []*mount) {
+func pinAppsUsingHostPaths(mounts []*mount) {
 	for _, w := range mounts {
 		writer := w.service
 		if w.readOnly && w.chosenForm != asBind {

@@ -23,21 +23,21 @@ func SetName(project string) string {
 
 var notInNames = lazyregexp.New(`[^a-z0-9]+`)
 
-// plainName reduces text to the characters that ganglion allows in names. The result may be empty or too long.
-func plainName(text string) string {
+// sanitizeName reduces text to the characters that ganglion allows in names. The result may be empty or too long.
+func sanitizeName(text string) string {
 	return strings.Trim(notInNames().ReplaceAllString(strings.ToLower(text), "-"), "-")
 }
 
 // withHashSuffix returns a valid name that consists of name, shortened if needed, and a hash of identity.
 func withHashSuffix(name, identity string) string {
 	sum := sha256.Sum256([]byte(identity))
-	name = plainName(name)
+	name = sanitizeName(name)
 	return strings.Trim(name[:min(len(name), intent.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
 }
 
-// freeName converts name to a valid name that is not taken, by appending a number if needed. fallback replaces a name
+// uniqueValidName converts name to a valid name that is not taken, by appending a number if needed. fallback replaces a name
 // without valid characters.
-func freeName(name, fallback string, taken func(string) bool) string {
+func uniqueValidName(name, fallback string, taken func(string) bool) string {
 	base := notInNames().ReplaceAllString(strings.ToLower(name), "-")
 	base = cmp.Or(strings.Trim(base[:min(len(base), intent.MaxName-5)], "-"), fallback)
 	name = base
@@ -50,7 +50,7 @@ func freeName(name, fallback string, taken func(string) bool) string {
 // meshWideName returns the name in the mesh for an app or a secret of the project: PROJECT-NAME. If that name is taken
 // or invalid, it appends a hash.
 func (p *project) meshWideName(name string, taken func(string) bool) string {
-	full := plainName(p.Set + "-" + name)
+	full := sanitizeName(p.Set + "-" + name)
 	if intent.CheckName(full) == nil && !taken(full) {
 		return full
 	}
@@ -61,10 +61,11 @@ func (p *project) meshWideName(name string, taken func(string) bool) string {
 	}
 }
 
-// createServices creates the services and names their apps. An app that is already deployed keeps its name.
+// createServices creates the conversion state of each Compose service, and names its app. An app that is already deployed
+// keeps its name.
 func (p *project) createServices(list []*model.Node) {
 	earlier, taken := legacyAppNames(list), map[string]bool{}
-	unmatched := map[string]intent.App{} // the set's apps by service; an app of an earlier release has the key "/NAME"
+	unmatched := map[string]intent.App{} // the project's deployed apps, by service name; a legacy app has the key "/APP"
 	for _, d := range p.Apps {
 		if taken[d.Spec.Name] = true; d.Set == p.Set {
 			unmatched[cmp.Or(d.Spec.Service, "/"+d.Spec.Name)] = d.Spec
@@ -94,7 +95,7 @@ func (p *project) createServices(list []*model.Node) {
 		if p.Earlier {
 			continue
 		}
-		former := s.followRename(unmatched)
+		former := s.adoptAppOfRenamedService(unmatched)
 		if s.app.Name = s.deployed.Name; s.app.Name == "" {
 			s.app.Name = p.meshWideName(s.source.Key, func(name string) bool { return taken[name] })
 		}
@@ -106,9 +107,9 @@ func (p *project) createServices(list []*model.Node) {
 	}
 }
 
-// followRename detects that a service was renamed, and returns its former name, or "". A new service takes over the app
-// of a removed service that has one of its named volumes, because in Compose a volume outlives a rename.
-func (s *service) followRename(orphans map[string]intent.App) (former string) {
+// adoptAppOfRenamedService detects that a service was renamed, and returns its former name, or "". If a new service mounts a named
+// volume of a removed service, it takes over that service's app, because in Compose a volume outlives a rename.
+func (s *service) adoptAppOfRenamedService(orphans map[string]intent.App) (former string) {
 	if s.deployed.Name != "" {
 		return ""
 	}
@@ -116,7 +117,7 @@ func (s *service) followRename(orphans map[string]intent.App) (former string) {
 	var found []string
 	for key, a := range orphans {
 		if a.Service != "" && slices.ContainsFunc(s.source.Get("volumes").All(), func(m *model.Node) bool {
-			name := plainName(m.Get("source").String())
+			name := sanitizeName(m.Get("source").String())
 			v, ok := a.Volumes[name]
 			hasData := v.From == "" || s.project.wasHandedOver(name, v)
 			return ok && m.Get("type").String() == kindVolume && hasData && v.Path == cleanPath(m.Get("target").String())
@@ -142,7 +143,7 @@ func legacyAppNames(list []*model.Node) map[string]string {
 	for _, n := range list {
 		name := n.Key
 		if intent.CheckName(name) != nil {
-			name = freeName(name, "app", func(name string) bool { return taken[name] })
+			name = uniqueValidName(name, "app", func(name string) bool { return taken[name] })
 		}
 		names[n.Key], taken[name] = name, true
 	}

@@ -57,7 +57,7 @@ func (p *project) findContainer(kind, name string) *service {
 }
 
 func readHostname(s *service, n *model.Node) {
-	if strings.Contains(n.Text, "{{") || s.app.Run.NetworkApp() != "" { // Compose does not fill in the templates of Swarm
+	if strings.Contains(n.Text, "{{") || s.app.Run.NetworkApp() != "" { // "{{" marks a Swarm template, which Compose does not expand either
 		s.noteIgnored(n.Key)
 	} else if n.Text != "" {
 		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Run.Hostname = n.Text })
@@ -71,11 +71,11 @@ func readExtraHosts(s *service, list *model.Node) {
 	}
 }
 
-// finishNetwork declares the networks of a service, now that the names of all services are known.
-func finishNetwork(s *service) {
+// declareServiceNetworks declares the networks of a service, now that the names of all services are known.
+func declareServiceNetworks(s *service) {
 	if s.project.HostNetwork {
-		avoidImagePorts(s)
-		noteSharedPorts(s)
+		avoidImagePortConflict(s)
+		noteHostPortConflicts(s)
 	}
 	if !s.app.Run.OwnNetwork() {
 		return

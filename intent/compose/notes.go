@@ -41,7 +41,8 @@ func (n Note) String() string {
 // Error lists the causes for which a project is refused.
 type Error struct {
 	Causes []Note
-	// Keys lists the entries that Options.Accept needs to remove all causes. It is empty if a cause cannot be accepted.
+	// Keys lists the Compose keys that must be added to Options.Accept for the project to be converted. It is empty if one
+	// of the causes is fatal.
 	Keys []string
 }
 
@@ -126,7 +127,7 @@ func (p *project) refusalError() error {
 	for _, f := range p.sortedFindings() {
 		if p.Direct && (f.fatal || f.key != "" && !p.accepts(f.key)) {
 			if p.secretLines[f.Pos] {
-				f.key = AcceptAll // the key may be a path with the password
+				f.key = AcceptAll // hide the key, which may be a path that contains the password
 			}
 			e.Causes, e.Keys, fatal = append(e.Causes, f.Note), append(e.Keys, f.key), fatal || f.fatal
 		}

@@ -20,7 +20,7 @@ type portMapping struct {
 	hostIP, published, label string
 	protocol                 string // empty for TCP
 	target, count            int
-	local                    bool // mode: host
+	local                    bool // the entry has "mode: host", so only hosts with a copy publish the port
 }
 
 // isContinuedBy reports whether next is the following port of the same range entry.
@@ -105,7 +105,7 @@ func declarePublishedPort(s *service, m portMapping) {
 		return
 	}
 
-	first, _, _ := strings.Cut(m.published, "-") // Docker takes a free port of the range
+	first, _, _ := strings.Cut(m.published, "-") // use the first port of a host range; Docker would take any free one
 	name, number := newPortName(s, m), portNumber(first)
 	port := intent.Port{Static: m.target, Protocol: m.protocol}
 	if m.count > 1 {
@@ -175,7 +175,7 @@ func chooseHostPort(s *service, name string, port intent.Port) int {
 
 // newPortName returns a name for a new port of the app.
 func newPortName(s *service, m portMapping) string {
-	return freeName(m.label, fmt.Sprintf("port-%d", m.target), func(name string) bool { _, ok := s.app.Ports[name]; return ok })
+	return uniqueValidName(m.label, fmt.Sprintf("port-%d", m.target), func(name string) bool { _, ok := s.app.Ports[name]; return ok })
 }
 
 // portNumber parses a port from 1 to 65535, and returns 0 for any other text.

@@ -16,7 +16,7 @@ const routeKey = "x-ganglion-route"
 // route is a route as a Compose file has it.
 type route struct {
 	intent.Route
-	containerPort int // the port in the container; 0 means its only port
+	containerPort int // the port number in the container; 0 selects the app's only port
 }
 
 // readRoutes converts the routes of a service. If there are none, it suggests those that the service's proxy labels describe.
@@ -50,7 +50,7 @@ func readRoute(s *service, n *model.Node) {
 	for _, e := range n.Entries {
 		switch {
 		case e.Key == "clients":
-			r.Clients = intent.Clients(" " + e.Text) // the space keeps the value non-empty: a blank list is refused, but an empty one would allow all
+			r.Clients = intent.Clients(" " + e.Text) // with the space, an empty list is refused as blank instead of allowing all clients
 			for _, item := range e.Items {
 				r.Clients += intent.Clients(" " + item.Text)
 			}

@@ -10,17 +10,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// readRun converts the command and the environment.
-func readRun(s *service) {
+// readCommandAndEnv converts the command and the environment.
+func readCommandAndEnv(s *service) {
 	readCommand(s)
 	readEnvironment(s)
 	if s.project.HostNetwork {
-		linkCheck(s)
+		pointChecksAtLocalhost(s)
 	}
 }
 
-// isCleared reports whether n is [] or [""], which clear the image's entrypoint or command. null does not.
-func isCleared(n *model.Node) bool {
+// clearsImageDefault reports whether n is [] or [""], which clear the image's entrypoint or command. null does not.
+func clearsImageDefault(n *model.Node) bool {
 	list := n.All()
 	return n != nil && !n.Null && (len(list) == 0 || len(list) == 1 && strings.TrimSpace(list[0].Text) == "")
 }
@@ -30,11 +30,11 @@ func readCommand(s *service) {
 	entrypointNode, commandNode := s.source.Get("entrypoint"), s.source.Get("command")
 	command, args := commandWords(s, entrypointNode), commandWords(s, commandNode)
 	switch {
-	case isCleared(entrypointNode) && len(args) > 0:
+	case clearsImageDefault(entrypointNode) && len(args) > 0:
 		command, args = args, nil
-	case isCleared(entrypointNode):
+	case clearsImageDefault(entrypointNode):
 		s.reportDifference(entrypointNode.Pos, entrypointNode.Key, "the empty entrypoint cannot be honoured: name the program in entrypoint or command")
-	case isCleared(commandNode) && len(command) == 0:
+	case clearsImageDefault(commandNode) && len(command) == 0:
 		s.note(commandNode.Pos, "the empty command is left out: the image's CMD applies, as under Docker")
 	}
 
@@ -42,14 +42,14 @@ func readCommand(s *service) {
 		return
 	}
 	if err := s.changeIfValid(func(a *intent.App) { a.Run.Command, a.Run.Args = command, args }); err != nil {
-		s.app.Run.Command = []string{Blank} // the image's own command is another program
+		s.app.Run.Command = []string{Blank} // without a command, the image's default would run, which is another program
 		s.reportFatal(cmp.Or(entrypointNode, commandNode).Pos, "the command cannot be used: %s", firstReason(err))
 	}
 }
 
 // commandWords converts entrypoint or command to an argv.
 func commandWords(s *service, n *model.Node) []string {
-	if isCleared(n) {
+	if clearsImageDefault(n) {
 		return nil
 	}
 	argv := s.convertWords(n.All())
@@ -57,7 +57,7 @@ func commandWords(s *service, n *model.Node) []string {
 		s.note(n.Pos, `%s has shell operators, but no shell: write ["sh", "-c", "…"]`, n.Key)
 	}
 	if s.project.HostNetwork {
-		linkCommand(s, n, argv)
+		rewriteAddressesInCommand(s, n, argv)
 	}
 	return argv
 }
@@ -95,7 +95,7 @@ func readEnvironment(s *service) {
 		return
 	}
 	if s.project.HostNetwork {
-		linkEnvironment(s, env, places)
+		rewriteAddressesInEnv(s, env, places)
 	}
 	if err := s.changeIfValid(func(a *intent.App) { a.Run.Env = env }); err != nil {
 		s.reportFatal(list.Pos, "the environment cannot be used: %s", firstReason(err))

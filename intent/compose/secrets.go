@@ -19,7 +19,7 @@ var (
 	// Variables such as DISABLE_PASSWORD_LOGIN=true and NEXTAUTH_URL hold no password.
 	switchValue = lazyregexp.New(`(?i)^(|true|false|yes|no|on|off|[01])$`)
 	settingName = lazyregexp.New(`(?i)_(FILE|PATH|DIR|HOST|PORT|TYPE|EXPIRY|TIMEOUT|LENGTH|DOMAIN)$|AUTH_UR[IL]$`)
-	// beforePassword matches the end of a text after which a password follows.
+	// beforePassword matches text that ends just before a password, such as "password=" or "://user:".
 	beforePassword = lazyregexp.New(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
 )
 
@@ -37,8 +37,8 @@ func looksSecret(name, value string) bool {
 	return secretVariable().MatchString(name) && !settingName().MatchString(name) && !switchValue().MatchString(value) || secretValue().MatchString(value)
 }
 
-// findPasswords adds to p.passwords each value of the environment or of an env file that looks like a password at any
-// place below n. before is the preceding word of a command.
+// findPasswords searches n and its descendants for values of variables that look like passwords, and adds them to
+// p.passwords. Within a command, the argument before is the preceding word.
 func (p *project) findPasswords(n *model.Node, before string) {
 	for _, part := range n.Parts {
 		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
@@ -82,7 +82,7 @@ func (s *service) textWithSecrets(n *model.Node) string {
 	if len(n.Parts) == 0 || s.project.inlinesPasswords() {
 		return intent.Literal(n.Text)
 	}
-	var out, text strings.Builder // text holds the pieces since the last secret
+	var out, text strings.Builder // text collects the literal parts since the last password
 	for _, part := range n.Parts {
 		if !s.project.passwords[part] {
 			text.WriteString(part.Text)
@@ -107,9 +107,10 @@ func (s *service) addProjectSecret(at model.Pos, label string, value []byte) str
 		return s.useSecret(at, cmp.Or(deployed, p.secretName(label, func(string) bool { return false })))
 	}
 
-	// The env files of two services may have the same variable.
+	// Two services may give one variable different values in their env files. The second secret then gets the service's name
+	// as a prefix.
 	name := p.secretName(label, hasOtherValue)
-	if hasOtherValue(plainName(p.Set+"-"+label)) || p.isKept(label) && name != deployed {
+	if hasOtherValue(sanitizeName(p.Set+"-"+label)) || p.keepsDeployedSecret(label) && name != deployed {
 		name = p.secretName(s.source.Key+"-"+label, hasOtherValue)
 	}
 	p.secrets[name] = value
@@ -156,7 +157,7 @@ func secretContent(s *service, at model.Pos, name string) (string, bool) {
 	value := []byte(declared.Get("content").String())
 	switch file := declared.Get("file").String(); {
 	case declared.Get("external").True():
-		name = plainName(cmp.Or(declared.Get("name").String(), name))
+		name = sanitizeName(cmp.Or(declared.Get("name").String(), name))
 		if _, exists := p.SecretSets[name]; !exists && p.SecretSets != nil {
 			s.reportFatal(at, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
 		}

@@ -38,8 +38,8 @@ func mappingReader(prefix string, known keyReaders) keyReader {
 	return func(s *service, n *model.Node) { s.readKeys(n, prefix, known) }
 }
 
-// unlessLegacy wraps the reader of a key that earlier releases left out. With Options.Earlier, the key only gets a note.
-func unlessLegacy(read keyReader) keyReader {
+// skipInLegacyConversion wraps the reader of a key that earlier releases left out. With Options.Earlier, the key only gets a note.
+func skipInLegacyConversion(read keyReader) keyReader {
 	return func(s *service, n *model.Node) {
 		if s.project.Earlier {
 			s.note(n.Pos, "%s is left out: %s", n.Key, convertFirstHint)
@@ -68,9 +68,9 @@ func acceptOnly(values ...string) keyReader {
 // readService converts the keys that do not depend on other services.
 func readService(s *service) {
 	s.readKeys(s.source, "", keyReaders{
-		"image": nil, "build": nil, // readImage
-		"command": nil, "entrypoint": nil, "environment": nil, "env_file": nil, // readRun
-		"network_mode": nil, "networks": nil, "links": nil, "container_name": nil, // readNetworkMode, finishNetwork
+		"image": nil, "build": nil, // converted by readImage
+		"command": nil, "entrypoint": nil, "environment": nil, "env_file": nil, // converted by readCommandAndEnv
+		"network_mode": nil, "networks": nil, "links": nil, "container_name": nil, // converted by readNetworkMode and declareServiceNetworks
 		"depends_on": nil, "restart": nil, "profiles": nil, "volumes_from": nil,
 
 		"ports": readPorts, "expose": readExpose, "volumes": readVolumes, "healthcheck": readHealthcheck,
@@ -81,13 +81,13 @@ func readService(s *service) {
 		"working_dir": fieldReader(func(a *intent.App, n *model.Node) { a.Run.Dir = n.Text }),
 		"privileged":  fieldReader(func(a *intent.App, n *model.Node) { a.Run.Privileged = n.True() }),
 
-		"secrets": unlessLegacy(readSecrets), "configs": unlessLegacy(readConfigs), "tmpfs": unlessLegacy(readTmpfs), "shm_size": unlessLegacy(readShmSize),
-		"hostname": unlessLegacy(readHostname), "extra_hosts": unlessLegacy(readExtraHosts), "sysctls": unlessLegacy(readSysctls),
-		"cap_drop": unlessLegacy(readDroppedCapabilities), "security_opt": unlessLegacy(readSecurityOptions),
-		"init":      unlessLegacy(fieldReader(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() })),
-		"read_only": unlessLegacy(fieldReader(func(a *intent.App, n *model.Node) { a.Run.ReadOnly = n.True() })),
-		"group_add": unlessLegacy(fieldReader(func(a *intent.App, n *model.Node) { a.Run.Groups = itemTexts(n) })),
-		"dns":       unlessLegacy(fieldReader(func(a *intent.App, n *model.Node) { a.Run.DNS = itemTexts(n) })),
+		"secrets": skipInLegacyConversion(readSecrets), "configs": skipInLegacyConversion(readConfigs), "tmpfs": skipInLegacyConversion(readTmpfs), "shm_size": skipInLegacyConversion(readShmSize),
+		"hostname": skipInLegacyConversion(readHostname), "extra_hosts": skipInLegacyConversion(readExtraHosts), "sysctls": skipInLegacyConversion(readSysctls),
+		"cap_drop": skipInLegacyConversion(readDroppedCapabilities), "security_opt": skipInLegacyConversion(readSecurityOptions),
+		"init":      skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() })),
+		"read_only": skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.ReadOnly = n.True() })),
+		"group_add": skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.Groups = itemTexts(n) })),
+		"dns":       skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.DNS = itemTexts(n) })),
 
 		"tty": readTerminal, "stdin_open": readTerminal, "domainname": readDomainName, "pull_policy": readPullPolicy,
 
@@ -221,7 +221,7 @@ func fileMode(text string) string {
 		mode, err = strconv.ParseUint(text, 10, 12)
 	}
 	if err != nil {
-		return text // empty, or invalid, which the app's validation reports
+		return text // the text is empty or invalid; App.Validate reports an invalid mode
 	}
 	return "0" + strconv.FormatUint(mode|0o10000, 8)[2-min(mode>>9, 1):]
 }

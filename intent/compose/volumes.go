@@ -23,7 +23,7 @@ func (m *mount) baseName() string {
 
 // newVolumeName returns a name for a new volume of an app.
 func newVolumeName(s *service, base string) string {
-	return freeName(base, "data", func(name string) bool { _, ok := s.app.Volumes[name]; return ok })
+	return uniqueValidName(base, "data", func(name string) bool { _, ok := s.app.Volumes[name]; return ok })
 }
 
 // deployedVolumeName returns the name of the deployed volume that corresponds to this mount, or "". It matches by name,
@@ -33,16 +33,17 @@ func (m *mount) deployedVolumeName() string {
 		return m.lentVolume
 	}
 
-	base, volumes := freeName(m.baseName(), "data", func(string) bool { return false }), m.service.deployed.Volumes
+	base, volumes := uniqueValidName(m.baseName(), "data", func(string) bool { return false }), m.service.deployed.Volumes
 	for name, v := range volumes {
 		if rest, named := strings.CutPrefix(name, base); v.Path == m.target && (named && numberSuffix().MatchString(rest) || v.File != "" && m.kind == kindBind) {
 			return name
 		}
 	}
 
-	// A named volume is the same one wherever it is mounted, also if another volume has taken its path.
+	// No deployed volume matches by name and path, so match by name alone, unless another mount competes for that volume. A
+	// named volume keeps its identity at a new path, even if another volume has taken its old path.
 	rival := func(o *mount) bool {
-		isOtherVolume := m.kind == kindVolume && m.source != "" && plainName(o.baseName()) != plainName(m.baseName())
+		isOtherVolume := m.kind == kindVolume && m.source != "" && sanitizeName(o.baseName()) != sanitizeName(m.baseName())
 		return o != m && (o.target == volumes[base].Path && !isOtherVolume || o.baseName() == m.baseName())
 	}
 	if volumes[base].Path == "" || slices.ContainsFunc(m.service.mounts, rival) {
@@ -67,12 +68,13 @@ func (m *mount) deployedSource() string {
 	return m.deployedVolume().Source
 }
 
-// keepsSource reports whether the volume keeps its deployed source, because this checkout lacks the local files.
-func (m *mount) keepsSource() bool {
+// keepsDeployedSource reports whether the volume keeps its deployed source, because this checkout lacks the local files.
+func (m *mount) keepsDeployedSource() bool {
 	return m.kind == kindBind && m.local.Files == 0 && m.deployedSource() != "" && (m.chosenForm == "" || m.isSingleFile)
 }
 
-// hasDeployedData reports whether the deployed app has a volume with files of its own for this mount.
+// hasDeployedData reports whether this mount is already deployed as a volume that holds its own data, as opposed to mounting
+// another volume.
 func (m *mount) hasDeployedData() bool {
 	name := m.deployedVolumeName()
 	return name != "" && m.service.deployed.Volumes[name].From == ""
@@ -87,7 +89,7 @@ func (m *mount) isSentWithApp() bool {
 	switch {
 	case m.kind != kindBind:
 		return false
-	case m.isSingleFile, m.chosenForm == asSource, m.keepsSource():
+	case m.isSingleFile, m.chosenForm == asSource, m.keepsDeployedSource():
 		return true
 	case m.chosenForm == asData:
 		return false
@@ -97,9 +99,9 @@ func (m *mount) isSentWithApp() bool {
 	return m.local.Dir && m.local.Files > 0 && !data
 }
 
-// declareVolumes declares one volume for each set of mounted files (each store). A mount of a subdirectory shares the
-// volume of the outermost mounted directory. It gets its own volume if only one of the two is sent with the app, or if
-// it already has a deployed volume.
+// declareVolumes declares one volume for each distinct mount source (mount.store). A mount of a subdirectory normally shares
+// the volume of the outermost mounted directory. The subdirectory gets its own volume if it is already deployed with one, or
+// if only one of the two directories is uploaded with the app.
 func (p *project) declareVolumes(mounts []*mount) {
 	names := nameVolumes(mounts)
 	sentWithApp, keepsOwnVolume := map[string]bool{}, map[string]bool{}
@@ -111,7 +113,7 @@ func (p *project) declareVolumes(mounts []*mount) {
 	users := map[string][]*mount{}
 	for _, m := range mounts {
 		if m.isSingleFile {
-			p.declareStore(m.store, []*mount{m}, true, names)
+			p.declareVolumesForSource(m.store, []*mount{m}, true, names)
 			continue
 		}
 		root := m.store
@@ -124,7 +126,7 @@ func (p *project) declareVolumes(mounts []*mount) {
 	}
 
 	for _, root := range slices.Sorted(maps.Keys(users)) {
-		p.declareStore(root, users[root], sentWithApp[root], names)
+		p.declareVolumesForSource(root, users[root], sentWithApp[root], names)
 	}
 }
 
@@ -144,16 +146,17 @@ func nameVolumes(mounts []*mount) map[*mount]string {
 
 	for _, m := range mounts {
 		if names[m] == "" {
-			names[m] = freeName(m.baseName(), "data", func(name string) bool { return taken[volume{m.service, name}] })
+			names[m] = uniqueValidName(m.baseName(), "data", func(name string) bool { return taken[volume{m.service, name}] })
 			taken[volume{m.service, names[m]}] = true
 		}
 	}
 	return names
 }
 
-// chooseOwner chooses which of the mounts of the same files gets the real volume; the others refer to it. It prefers
-// the mount that already has the files, then the first that writes and keeps running.
-func chooseOwner(root string, users []*mount) *mount {
+// chooseOwningMount picks, among the mounts of the same files, the one whose volume holds the data; the others refer to that
+// volume. It prefers a mount that is already deployed with the data, and then the first writable mount of a long-running
+// service.
+func chooseOwningMount(root string, users []*mount) *mount {
 	rank := func(m *mount) (n int) {
 		shared := m.service.deployed.Volumes[m.deployedVolumeName()].Shared
 		for _, better := range []bool{m.store == root, shared, m.hasDeployedData(), !m.service.app.Once, !m.readOnly, !m.service.hasNoCopies(), m.service.app.Restart.On == ""} {
@@ -166,10 +169,10 @@ func chooseOwner(root string, users []*mount) *mount {
 	return slices.MaxFunc(users, func(a, b *mount) int { return rank(a) - rank(b) })
 }
 
-// declareStore declares the volumes for all mounts of the same files: a real volume for the owner, and volumes with
-// "from" for the others.
-func (p *project) declareStore(root string, users []*mount, sentWithApp bool, names map[*mount]string) {
-	owner := chooseOwner(root, users)
+// declareVolumesForSource declares the volumes for all mounts of the same files. One mount's volume holds the data, and the others
+// refer to it through Volume.From.
+func (p *project) declareVolumesForSource(root string, users []*mount, sentWithApp bool, names map[*mount]string) {
+	owner := chooseOwningMount(root, users)
 	from, present := owner.service.app.Name+":"+names[owner], owner.service.deployed.Volumes[owner.deployedVolumeName()]
 	if app, volume, borrows := present.Lender(names[owner]); borrows && !slices.ContainsFunc(p.services, func(s *service) bool { return s.app.Name == app }) {
 		owner.service.note(owner.at, "the files of %s stay with app %s, whose service the project no longer has", quote(owner.source), app)
@@ -194,8 +197,9 @@ func (p *project) declareStore(root string, users []*mount, sentWithApp bool, na
 	}
 }
 
-// needsSharing reports whether the owner's volume must be shared. Replicas share it as under Docker, unless they are
-// peers. It records a difference if the change would cut deployed replicas off from their files.
+// needsSharing reports whether the volume that holds this mount's data must set Volume.Shared. Replicas share a volume as
+// under Docker, unless the app has Port.Peers. It records a difference if a change of sharing would cut deployed replicas
+// off from their files.
 func (m *mount) needsSharing(users int) bool {
 	s, was := m.service, m.deployedVolume().Shared
 	replicas := s.app.Copies() > 1
@@ -206,14 +210,15 @@ func (m *mount) needsSharing(users int) bool {
 	return shared
 }
 
-// setInitialFiles sets where the files of the owner's volume come from. With CopyData they are copied even if the
-// volume has a source: they then keep their owners, and the source never removes them.
+// setInitialFiles decides how the volume v gets its initial files: from Volume.Source, or from a copy of the local data.
+// With Options.CopyData the files are copied even if v has a source. They then keep their owners, and later versions of the
+// source never remove them.
 func (p *project) setInitialFiles(v *intent.Volume, m *mount, name string, sentWithApp bool) {
 	source := p.localPath(m.source)
 	if sentWithApp {
 		v.Source, v.KeepFirst = source, m.chosenForm != asSource && !m.isSingleFile && !p.BelowLineage
 	}
-	if sentWithApp && m.keepsSource() {
+	if sentWithApp && m.keepsDeployedSource() {
 		v.Source = m.deployedSource()
 		m.service.note(m.at, "%s is missing or empty here; the volume keeps its files", quote(m.source))
 	}

@@ -18,24 +18,24 @@ type document struct {
 	*loader
 	scope
 	root        *Node
-	resets      *Node  // a tree of the keys that have the tag !reset or !override
+	resets      *Node  // a tree of the keys that have the YAML tag !reset or !override
 	currentPath string // the path of the value that toLongSyntax is processing, for messages
 }
 
 // openDocument interpolates a parsed document and rewrites it to the long syntax.
 func (l *loader) openDocument(root *Node, s scope) *document {
-	d := &document{loader: l, scope: s, root: root, resets: takeResets(root)}
+	d := &document{loader: l, scope: s, root: root, resets: extractResetTags(root)}
 	l.interpolate(root, s.vars)
 	d.toLongSyntax(root, schema(), "")
 	return d
 }
 
-// takeResets removes the entries tagged !reset from n. It returns a tree whose leaves are the keys tagged !reset or
+// extractResetTags removes the entries tagged !reset from n. It returns a tree whose leaves are the keys tagged !reset or
 // !override.
-func takeResets(n *Node) *Node {
+func extractResetTags(n *Node) *Node {
 	resets := &Node{}
 	n.Entries = slices.DeleteFunc(n.Entries, func(e *Node) bool {
-		if inner := takeResets(e); e.tag == "!reset" || e.tag == "!override" {
+		if inner := extractResetTags(e); e.tag == "!reset" || e.tag == "!override" {
 			resets.add(e.Key, &Node{})
 		} else if !inner.Empty() {
 			resets.add(e.Key, inner)
@@ -73,25 +73,25 @@ func (l *loader) mergeDocuments(docs []*Node, s scope) *Node {
 			bases.extend(service, 0)
 		}
 		// Each merge walks the whole project, so it counts against the size limits.
-		if !l.chargeSize(d.root.Pos, 0, l.nodes/10) {
+		if !l.countAgainstSizeLimits(d.root.Pos, 0, l.nodes/10) {
 			return root
 		}
 		root = merge(applyResets(root, d.resets), d.root, schema())
 	}
 
 	if l.err == nil {
-		l.fillFromScope(root, s)
+		l.fillScopeDependentValues(root, s)
 	}
 	return root
 }
 
-// fillFromScope fills in the values that depend on the project's own directory and variables: the default build
+// fillScopeDependentValues fills in the values that depend on the project's own directory and variables: the default build
 // context, variables without a value, and secrets and configs from the environment.
-func (l *loader) fillFromScope(root *Node, s scope) {
+func (l *loader) fillScopeDependentValues(root *Node, s scope) {
 	fill := func(n *Node, variable string) {
 		if value, set := s.vars(variable); set {
 			n.setValue(joinParts(n.Pos, value))
-			l.chargeSize(n.Pos, len(value), len(n.Text))
+			l.countAgainstSizeLimits(n.Pos, len(value), len(n.Text))
 		} else {
 			l.unset[variable] = true
 		}
@@ -115,7 +115,7 @@ func (l *loader) fillFromScope(root *Node, s scope) {
 	}
 }
 
-// loadInclude loads the project that one item of include names.
+// loadInclude loads the project that one item of the Compose "include" list names.
 func (d *document) loadInclude(item *Node) *Node {
 	files := item.Get("path").All()
 	if len(files) == 0 {
@@ -149,11 +149,13 @@ func (d *document) loadInclude(item *Node) *Node {
 	}
 
 	root := d.mergeDocuments(docs, s)
-	root.Entries = slices.DeleteFunc(root.Entries, func(e *Node) bool { return e.Key == "name" || strings.HasPrefix(e.Key, "x-") && !meansExtension(e.Key) })
+	root.Entries = slices.DeleteFunc(root.Entries, func(e *Node) bool {
+		return e.Key == "name" || strings.HasPrefix(e.Key, "x-") && !looksLikeGanglionKey(e.Key)
+	})
 	return root
 }
 
-// extendsResolver holds the services of one file, which extends can name.
+// extendsResolver resolves the Compose key "extends" against the services of one file.
 type extendsResolver struct {
 	doc      *document
 	services map[string]*Node
@@ -195,7 +197,7 @@ func (b *extendsResolver) forFile(name *Node) *extendsResolver {
 	other := &extendsResolver{doc: d, others: b.others}
 	for _, parsed := range d.parseFile(name.Pos, name.Text) {
 		other.doc = d.openDocument(parsed, scope{dir: d.directoryOf(name.Text), vars: d.vars})
-		if d.chargeSize(name.Pos, 0, d.nodes/10) {
+		if d.countAgainstSizeLimits(name.Pos, 0, d.nodes/10) {
 			root = merge(applyResets(root, other.doc.resets), other.doc.root, schema())
 		}
 	}

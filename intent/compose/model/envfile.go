@@ -98,7 +98,7 @@ func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 	vars := outer.orElse(lookupIn(earlier))
 	for _, f := range files {
 		for _, a := range l.parseEnvFile(f) {
-			if !l.chargeSize(a.Pos, 1, len(a.name)+len(a.text)) {
+			if !l.countAgainstSizeLimits(a.Pos, 1, len(a.name)+len(a.text)) {
 				return nil
 			}
 
@@ -120,7 +120,7 @@ func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 				}
 			}
 			n := joinParts(a.Pos, value)
-			l.chargeSize(a.Pos, len(value)/2, len(n.Text))
+			l.countAgainstSizeLimits(a.Pos, len(value)/2, len(n.Text))
 			n.Key, earlier[a.name], entries = a.name, n, append(entries, n)
 		}
 	}

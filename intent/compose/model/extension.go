@@ -10,9 +10,9 @@ import (
 	described "github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
-// Extension is the Compose key that holds ganglion's own settings in a project, a service, a volume or a mount. Its
-// entries correspond to blocks of HCL. A mirror or a backup in it is always loaded as a mapping; Node.Off reports
-// whether the file has false for it.
+// Extension is the Compose key that holds ganglion's own settings in a project, a service, a volume or a mount. Its entries
+// correspond to HCL blocks. Its "mirror" and "backup" entries are always loaded as mappings, even if written as a boolean;
+// Node.Off reports whether the file wrote false.
 const Extension = "x-ganglion"
 
 // offKey is an entry that the loader adds to each mirror and backup, so that a later file can turn the block off or on.
@@ -27,8 +27,8 @@ type extensionShapes struct{ project, service, volume, mount *shape }
 func newExtensionShapes() extensionShapes {
 	data := func() fields {
 		return fields{
-			"mirror": shapeOfBlock(reflect.TypeFor[intent.Mirror]()).withShortSyntax(onOffSyntax("")),
-			"backup": shapeOfBlock(reflect.TypeFor[intent.Backup]()).withShortSyntax(onOffSyntax("to")),
+			"mirror": shapeOfBlock(reflect.TypeFor[intent.Mirror]()).withShortSyntax(booleanShortSyntax("")),
+			"backup": shapeOfBlock(reflect.TypeFor[intent.Backup]()).withShortSyntax(booleanShortSyntax("to")),
 		}
 	}
 	app := func() fields {
@@ -49,11 +49,11 @@ func newExtensionShapes() extensionShapes {
 	service["secret"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Secret]()))
 	check := shapeOfBlock(reflect.TypeFor[intent.Check]())
 	check.fields["type"] = &shape{}
-	service["port"], service["check"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Port]())), listOf(check).replacedWhole()
+	service["port"], service["check"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Port]())), listOf(check).replacedOnMerge()
 
 	mount := data()
 	mount["as"] = &shape{}
-	return extensionShapes{project: recordOfBlocks(project), service: recordOfBlocks(service), volume: recordOfBlocks(data()), mount: recordOfBlocks(mount)}
+	return extensionShapes{project: recordAllowingEmptyBlocks(project), service: recordAllowingEmptyBlocks(service), volume: recordAllowingEmptyBlocks(data()), mount: recordAllowingEmptyBlocks(mount)}
 }
 
 // shapeOfBlock returns the YAML shape that corresponds to the HCL block with the struct type t.
@@ -63,27 +63,27 @@ func shapeOfBlock(t reflect.Type) *shape {
 		switch kind := t.Field(f.Index).Type.Kind(); {
 		case f.Label || f.Derived:
 		case t == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
-			all[f.Key] = listOf(text).replacedWhole()
+			all[f.Key] = listOf(text).replacedOnMerge()
 		case f.Block != nil:
 			all[f.Key] = shapeOfBlock(f.Block)
 		case t == reflect.TypeFor[intent.Dump](), f.Key == "command" && (t == reflect.TypeFor[intent.Check]() || t == reflect.TypeFor[intent.Verify]()):
-			all[f.Key] = listOf(text).withShortSyntax((*document).splitCommand).replacedWhole()
+			all[f.Key] = listOf(text).withShortSyntax((*document).splitCommand).replacedOnMerge()
 		case kind == reflect.Slice:
-			all[f.Key] = listOf(text).replacedWhole()
+			all[f.Key] = listOf(text).replacedOnMerge()
 		case kind == reflect.Map:
 			all[f.Key] = namedMappingOf(text).withShortSyntax((*document).expandPairs)
 		case kind == reflect.Bool, t.Field(f.Index).Type == reflect.TypeFor[*bool]():
-			all[f.Key] = text.withAfter((*document).normalizeBool)
+			all[f.Key] = text.withPostProcessing((*document).normalizeBool)
 		default:
 			all[f.Key] = text
 		}
 	}
-	return recordOfBlocks(all)
+	return recordAllowingEmptyBlocks(all)
 }
 
-// recordOfBlocks returns a record shape in which a key without a value, such as "mirror:", means an empty block.
-func recordOfBlocks(f fields) *shape {
-	return recordOf("", f).withAfter(func(d *document, n *Node) {
+// recordAllowingEmptyBlocks returns a record shape in which a key without a value, such as "mirror:", means an empty block.
+func recordAllowingEmptyBlocks(f fields) *shape {
+	return recordOf("", f).withPostProcessing(func(d *document, n *Node) {
 		for _, e := range n.Entries {
 			if inner := f[e.Key]; e.Null && inner != nil && inner.kind == record {
 				e.Null = false
@@ -93,9 +93,9 @@ func recordOfBlocks(f fields) *shape {
 	})
 }
 
-// onOffSyntax returns a short syntax in which a boolean turns a block on or off. Any other scalar becomes the value of
-// key, or is refused if key is empty.
-func onOffSyntax(key string) func(*document, *Node) {
+// booleanShortSyntax returns a function that expands the short syntax of a block: a boolean turns the block on or off. Any other
+// scalar X becomes the mapping {key: X}, or is refused if key is empty.
+func booleanShortSyntax(key string) func(*document, *Node) {
 	return func(d *document, n *Node) {
 		word := strings.ToLower(n.Text)
 		off := slices.Contains([]string{"false", "no", "off"}, word)
@@ -103,9 +103,9 @@ func onOffSyntax(key string) func(*document, *Node) {
 		case off, slices.Contains([]string{"true", "yes", "on"}, word):
 			n.detach()
 		case n.Scalar && key != "":
-			scalarAsKey(key)(d, n)
+			wrapScalarUnderKey(key)(d, n)
 		case n.Scalar:
-			d.failValue(n, "is %s; write true, false, or a mapping such as {every: 5m}", n.quoted())
+			d.failAtCurrentPath(n, "is %s; write true, false, or a mapping such as {every: 5m}", n.quoted())
 			return
 		}
 		if len(n.Items) == 0 {
@@ -114,13 +114,14 @@ func onOffSyntax(key string) func(*document, *Node) {
 	}
 }
 
-// meansExtension reports whether an x- key is meant for ganglion: it begins with x-ganglion, or looks like a typo of that.
-func meansExtension(key string) bool {
+// looksLikeGanglionKey reports whether an x- key is meant for ganglion: it begins with x-ganglion, or looks like a typo of that.
+func looksLikeGanglionKey(key string) bool {
 	key = strings.ToLower(key)
 	return strings.HasPrefix(key, Extension) || intent.Nearest(key, []string{Extension}) != ""
 }
 
-// suggestExtension returns the correct form, below x-ganglion, of a misplaced key such as backup or x-ganglion-backup, or "".
+// suggestExtension returns a hint such as "x-ganglion: {backup: …}" for a key that belongs below x-ganglion, such as
+// "backup" or "x-ganglion-backup". It returns "" for other keys.
 func (s *shape) suggestExtension(key string) string {
 	key = strings.TrimPrefix(key, Extension+"-")
 	if own := s.fields[Extension]; own != nil && own.fields[key] != nil {

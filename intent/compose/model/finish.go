@@ -115,7 +115,7 @@ func completeService(s *Node) {
 	known := s.Get("depends_on").entriesByKey()
 	imply := func(name *Node, restart bool) {
 		if known[name.Text] == nil {
-			known[name.Text] = s.ensureEntry("depends_on").add(name.Text, &Node{Pos: name.Pos, maskedKey: name.masked()})
+			known[name.Text] = s.ensureEntry("depends_on").add(name.Text, &Node{Pos: name.Pos, maskedKey: name.textWithVariablesMasked()})
 			if restart {
 				known[name.Text].setDefault("restart", "true")
 			}
@@ -171,7 +171,7 @@ type referenceChecker struct {
 	*loader
 	project     *Project
 	all, active map[string]*Node
-	declared    map[string]map[string]*Node // by section and name
+	declared    map[string]map[string]*Node // top-level networks, volumes, secrets and configs, by section and name
 }
 
 func (c *referenceChecker) declare(section, name string, at Pos) {
@@ -232,7 +232,7 @@ func (c *referenceChecker) checkFileReference(s, name *Node, section string) {
 		c.fail(r.Pos, "%s.%s has more than one source; keep one of file, environment and content", section, r.displayKey())
 	case r.Get("file") != nil, r.Get("content") != nil:
 	case r.Get("environment") != nil:
-		c.fail(r.Pos, "%s.%s needs the variable %s; set it in .env or in the environment", section, r.displayKey(), r.Get("environment").masked())
+		c.fail(r.Pos, "%s.%s needs the variable %s; set it in .env or in the environment", section, r.displayKey(), r.Get("environment").textWithVariablesMasked())
 	default:
 		c.fail(r.Pos, "%s.%s has no source; add file or environment", section, r.displayKey())
 	}

@@ -71,7 +71,7 @@ func (l *loader) lookupEnv(name string) ([]Part, bool) {
 	return []Part{{Text: text, Variable: name}}, true
 }
 
-// projectVariables returns outer, extended by the env files of the project in dir.
+// projectVariables returns a variable lookup that tries outer first, and then the env files of the project in dir.
 func (l *loader) projectVariables(dir string, outer lookup) lookup {
 	env, names := lookup(l.lookupEnv), l.input.EnvFiles
 	if len(names) == 0 {
@@ -117,7 +117,7 @@ func (l *loader) directoryOf(file string) string {
 		dir = path.Clean(rest)
 	}
 	if strings.HasPrefix(file, "./") {
-		return "./" + dir // a name that begins with ~ is not the home directory
+		return "./" + dir // keep "./", so that a directory name with a leading ~ is not taken for home
 	}
 	return dir
 }
@@ -167,7 +167,7 @@ func (l *loader) readFile(at Pos, name string, optional bool) (string, bool) {
 // parseFile reads and parses a Compose file. Each call returns new trees, which the caller may modify.
 func (l *loader) parseFile(at Pos, file string) []*Node {
 	text, _ := l.readFile(at, file, false)
-	l.chargeSize(at, 0, len(text))
+	l.countAgainstSizeLimits(at, 0, len(text))
 	return l.parseYAML(path.Clean(file), text)
 }
 

@@ -14,41 +14,41 @@ type Input struct {
 	Files []string
 	// Dir is the absolute path of the project's directory. Its name is the default name of the project.
 	Dir      string
-	Name     string   // as docker compose --project-name
-	Profiles []string // as --profile; default: COMPOSE_PROFILES
-	EnvFiles []string // as --env-file; default: .env
+	Name     string   // project name, like docker compose --project-name
+	Profiles []string // profiles to activate, like docker compose --profile; default: COMPOSE_PROFILES
+	EnvFiles []string // files with variables, like docker compose --env-file; default: .env
 	// ReadFile returns an error that wraps fs.ErrNotExist for a missing file.
 	ReadFile func(path string) ([]byte, error)
-	// LookupEnv reads the environment, which overrides .env. nil: it is empty.
+	// LookupEnv reads an environment variable, which overrides .env. If LookupEnv is nil, the environment counts as empty.
 	LookupEnv func(name string) (string, bool)
 }
 
 // Project is a loaded project. A key whose value is null is left out, except in environment and in
 // the networks of a service. Local paths are ".", begin with "./", "../" or "~", or are absolute.
 //
-// Beyond the form of docker compose config, each ulimit has soft and hard, extra_hosts maps a name
-// to a list, each secret and config of a service has an absolute target, and its mode is octal.
-// depends_on names only active services.
+// The tree is normalized further than by "docker compose config". Each ulimit has the keys "soft" and "hard". extra_hosts
+// maps each name to a list. Each secret and config of a service has an absolute target, and any mode is in octal. depends_on
+// names only active services.
 type Project struct {
-	Name string // as Compose chooses it
+	Name string // the project name, chosen by the same rules as in Docker Compose
 	// Root has the keys services, networks, volumes, secrets and configs, in the form that docker
 	// compose config prints. Keys that begin with x- are kept. Services are in the order of the files.
 	Root  *Node
-	Files []string // the files that were merged, without those of include and extends
+	Files []string // the merged Compose files, without those read through "include" or "extends"
 	// Inactive holds the services that no active profile turns on. Root does not have them.
 	Inactive []*Node
 	Profiles []string // the active profiles
 	// Unknown holds the keys that the Compose specification does not have. Root does not have them.
 	Unknown  []Unknown
-	Warnings []Problem // such as a variable that is not set
+	Warnings []Problem // problems that do not stop loading, such as a variable that is not set
 	Unset    []string  // the variables that the files use, and that nothing sets; sorted
 }
 
 // Unknown is a key that the Compose specification does not have.
 type Unknown struct {
 	Pos
-	Service string // empty outside of services
-	Path    string // within the service, or within the file: "healthcheck.intervall"
+	Service string // the service that has the key; empty for a key outside of any service
+	Path    string // path of the key in its service, or else in the file: "healthcheck.intervall"
 	Near    string // the key that was probably meant, or ""
 }
 
@@ -79,15 +79,15 @@ func (p *Problem) Error() string {
 type Node struct {
 	Pos            // the position of the key, if the node has one
 	Key     string // the node's key in its parent mapping
-	Scalar  bool   // false for null
+	Scalar  bool   // the node is a single value other than null
 	Null    bool
-	Text    string  // of a scalar
-	Parts   []Part  // Text in pieces, if a piece comes from the environment or from an env file
-	Items   []*Node // of a sequence
-	Entries []*Node // of a mapping, in the order of the files
+	Text    string  // the value, if the node is a scalar
+	Parts   []Part  // Text split by origin; nil unless some of it comes from a variable
+	Items   []*Node // the elements, if the node is a sequence
+	Entries []*Node // the entries in file order, if the node is a mapping
 
 	tag       string // the YAML tag
-	number    string // Text as Compose prints a YAML number or boolean: 1.1 for 1.10
+	number    string // canonical text of a YAML number or boolean, as Compose prints it: 1.1 for 1.10
 	maskedKey string // the form of Key for messages, with ${NAME} in place of a variable's value
 }
 
@@ -100,8 +100,8 @@ type Part struct {
 	// File is the env file that sets Variable, or "" for the environment. Two env files may give one
 	// variable different values.
 	File string
-	// Piece reports that Text is only a piece of the value: one word of it in a command, or the text
-	// around ${OTHER} in a line of an env file.
+	// Piece is set if Text is only a part of the variable's value: for example, one word after a command was split, or the
+	// text around ${OTHER} in a line of an env file.
 	Piece bool
 }
 

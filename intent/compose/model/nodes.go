@@ -134,7 +134,7 @@ func (n *Node) fingerprint() string {
 func (r *report) clone(n *Node) *Node {
 	c := *n
 	c.Items, c.Entries = nil, nil
-	if r.chargeSize(n.Pos, 1, len(n.Key)+len(n.Text)) {
+	if r.countAgainstSizeLimits(n.Pos, 1, len(n.Key)+len(n.Text)) {
 		for _, item := range n.Items {
 			c.Items = append(c.Items, r.clone(item))
 		}

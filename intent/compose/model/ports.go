@@ -37,11 +37,11 @@ func (d *document) expandShortPort(n *Node) []*Node {
 	first, last, ok := parsePortRange(m[3])
 	from, to, valid := parsePortRange(m[2])
 	if !ok || m[2] != "" && (!valid || first != last && to-from != last-first) {
-		d.failValue(n, "has %s; write PORT, PUBLISHED:PORT or ADDRESS:PUBLISHED:PORT, with ports up to 65535 and ranges of equal length", n.quoted())
+		d.failAtCurrentPath(n, "has %s; write PORT, PUBLISHED:PORT or ADDRESS:PUBLISHED:PORT, with ports up to 65535 and ranges of equal length", n.quoted())
 	}
 
 	var ports []*Node
-	for i := 0; i <= last-first && d.chargeSize(n.Pos, 1, 0); i++ {
+	for i := 0; i <= last-first && d.countAgainstSizeLimits(n.Pos, 1, 0); i++ {
 		port := &Node{Pos: n.Pos}
 		if m[1] != "" {
 			port.setDefault("host_ip", unbracketed(m[1]))
@@ -71,16 +71,16 @@ func parsePortRange(s string) (first, last int, ok bool) {
 func (d *document) completePort(n *Node) {
 	n.Entries = slices.DeleteFunc(n.Entries, func(e *Node) bool { return e.Key == "published" && e.Text == "" })
 	if _, _, ok := parsePortRange(n.Get("target").String()); !ok {
-		d.failValue(n, "has an item without a valid target; add the port in the container, up to 65535")
+		d.failAtCurrentPath(n, "has an item without a valid target; add the port in the container, up to 65535")
 	}
 	if published := n.Get("published"); published != nil {
 		if _, _, ok := parsePortRange(published.Text); !ok {
-			d.failValue(published, "has published: %s; write a port up to 65535, or a range", published.quoted())
+			d.failAtCurrentPath(published, "has published: %s; write a port up to 65535, or a range", published.quoted())
 		}
 	}
 	if address := n.Get("host_ip"); !address.Empty() {
 		if _, err := netip.ParseAddr(address.Text); err != nil {
-			d.failValue(n, "has an item whose address is not an IP address; write one such as 127.0.0.1")
+			d.failAtCurrentPath(n, "has an item whose address is not an IP address; write one such as 127.0.0.1")
 		}
 	}
 	n.setDefault("protocol", "tcp")

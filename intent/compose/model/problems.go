@@ -17,7 +17,7 @@ const MaxFile = intent.MaxSpec
 // Bounds on a project after its aliases, variables, ranges and extends are expanded.
 const (
 	maxNodes    = 100_000
-	maxExpanded = 4 << 20 // bytes
+	maxExpanded = 4 << 20 // total bytes of text after expansion
 	maxDepth    = 32
 	maxFiles    = 400
 	maxWarnings = 200
@@ -48,8 +48,8 @@ func (r *report) warn(at Pos, format string, args ...any) {
 	}
 }
 
-// chargeSize counts nodes and bytes against the size limits of the project, and reports whether loading may go on.
-func (r *report) chargeSize(at Pos, nodes, bytes int) bool {
+// countAgainstSizeLimits counts nodes and bytes against the size limits of the project, and reports whether loading may go on.
+func (r *report) countAgainstSizeLimits(at Pos, nodes, bytes int) bool {
 	r.nodes, r.bytes = r.nodes+nodes, r.bytes+bytes
 	if r.nodes > maxNodes || r.bytes > maxExpanded {
 		r.fail(at, "the project is too large with its aliases, variables and port ranges expanded; use fewer of them, or split it")
@@ -57,8 +57,8 @@ func (r *report) chargeSize(at Pos, nodes, bytes int) bool {
 	return r.err == nil
 }
 
-// masked returns the text of n with ${NAME} in place of the value of each variable.
-func (n *Node) masked() string {
+// textWithVariablesMasked returns the text of n with ${NAME} in place of the value of each variable.
+func (n *Node) textWithVariablesMasked() string {
 	var out strings.Builder
 	for _, p := range n.parts() {
 		if p.Variable == "" {
@@ -70,7 +70,7 @@ func (n *Node) masked() string {
 	return clip.Quoted(out.String())
 }
 
-func (n *Node) quoted() string { return strconv.Quote(n.masked()) }
+func (n *Node) quoted() string { return strconv.Quote(n.textWithVariablesMasked()) }
 
 // displayKey returns the key of n for a message, with the values of variables masked.
 func (n *Node) displayKey() string { return clip.Quoted(cmp.Or(n.maskedKey, n.Key)) }

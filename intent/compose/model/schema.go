@@ -15,9 +15,9 @@ type kind int
 const (
 	scalar kind = iota
 	list
-	record   // a mapping with the keys of the specification
+	record   // a mapping whose keys are fixed by the Compose specification
 	named    // a mapping with keys that the user chooses
-	anything // not checked
+	anything // any YAML value; its content is not checked
 )
 
 // shape is the schema of one value of the Compose specification, in its long syntax.
@@ -25,9 +25,10 @@ type shape struct {
 	kind    kind
 	fields  fields // for a record: the shape of each key
 	element *shape // for a list or a named mapping: the shape of each element
-	// before rewrites the short syntax of the value. after runs once the value's contents are in the long syntax.
+	// before and after are optional hooks. The first expands the short syntax of the value. The second runs once the value's
+	// contents are in the long syntax.
 	before, after func(*document, *Node)
-	identity      func(*Node) string // for a list: a later item replaces an earlier one with the same identity
+	identity      func(*Node) string // returns a list item's key; a later item replaces an earlier one with the same key
 	replaced      bool               // a later file replaces the value instead of merging into it
 }
 
@@ -52,10 +53,10 @@ func recordOf(scalarKeys string, f fields) *shape {
 func listOf(each *shape) *shape         { return &shape{kind: list, element: each} }
 func namedMappingOf(each *shape) *shape { return &shape{kind: named, element: each} }
 
-func (s shape) withShortSyntax(f func(*document, *Node)) *shape { s.before = f; return &s }
-func (s shape) withAfter(f func(*document, *Node)) *shape       { s.after = f; return &s }
-func (s shape) identifiedBy(f func(*Node) string) *shape        { s.identity = f; return &s }
-func (s shape) replacedWhole() *shape                           { s.replaced = true; return &s }
+func (s shape) withShortSyntax(f func(*document, *Node)) *shape    { s.before = f; return &s }
+func (s shape) withPostProcessing(f func(*document, *Node)) *shape { s.after = f; return &s }
+func (s shape) identifiedBy(f func(*Node) string) *shape           { s.identity = f; return &s }
+func (s shape) replacedOnMerge() *shape                            { s.replaced = true; return &s }
 
 // child returns the shape of an entry or an item, or nil if the specification does not have the key.
 func (s *shape) child(key string) *shape {
@@ -64,14 +65,14 @@ func (s *shape) child(key string) *shape {
 		return s
 	case s.kind != record:
 		return s.element
-	case strings.HasPrefix(key, "x-") && !meansExtension(key):
+	case strings.HasPrefix(key, "x-") && !looksLikeGanglionKey(key):
 		return &shape{kind: anything}
 	}
 	return s.fields[key]
 }
 
-// scalarAsKey returns a short syntax in which a scalar stands for a mapping with this one key.
-func scalarAsKey(key string) func(*document, *Node) {
+// wrapScalarUnderKey returns a function that expands a short syntax: it turns a scalar X into the mapping {key: X}.
+func wrapScalarUnderKey(key string) func(*document, *Node) {
 	return func(_ *document, n *Node) {
 		if n.Scalar {
 			n.add(key, n.detach())
@@ -85,16 +86,16 @@ var schema = sync.OnceValue(func() *shape {
 		own      = newExtensionShapes()
 		text     = &shape{}
 		free     = &shape{kind: anything}
-		boolean  = text.withAfter((*document).normalizeBool)
-		integer  = text.withAfter((*document).normalizeInt)
-		local    = text.withAfter((*document).resolveLocalPath)
+		boolean  = text.withPostProcessing((*document).normalizeBool)
+		integer  = text.withPostProcessing((*document).normalizeInt)
+		local    = text.withPostProcessing((*document).resolveLocalPath)
 		texts    = listOf(text)
 		set      = texts.identifiedBy((*Node).String)
-		pairs    = namedMappingOf(text.withAfter((*document).normalizeScalar).replacedWhole()).withShortSyntax((*document).expandPairs)
-		words    = texts.withShortSyntax((*document).splitCommand).replacedWhole()
+		pairs    = namedMappingOf(text.withPostProcessing((*document).normalizeScalar).replacedOnMerge()).withShortSyntax((*document).expandPairs)
+		words    = texts.withShortSyntax((*document).splitCommand).replacedOnMerge()
 		hosts    = namedMappingOf(texts).withShortSyntax((*document).expandHosts)
 		ulimits  = namedMappingOf(recordOf("", fields{"soft": integer, "hard": integer}).withShortSyntax(expandUlimit))
-		fileRef  = recordOf("source target uid gid", fields{"mode": text.withAfter((*document).normalizeFileMode)}).withShortSyntax(scalarAsKey("source"))
+		fileRef  = recordOf("source target uid gid", fields{"mode": text.withPostProcessing((*document).normalizeFileMode)}).withShortSyntax(wrapScalarUnderKey("source"))
 		hook     = recordOf("user working_dir", fields{"command": words, "privileged": boolean, "environment": pairs})
 		rollout  = recordOf("delay failure_action monitor max_failure_ratio order", fields{"parallelism": integer})
 		resource = func(keys string, f fields) *shape {
@@ -104,10 +105,10 @@ var schema = sync.OnceValue(func() *shape {
 	)
 
 	build := recordOf("dockerfile dockerfile_inline network provenance sbom target shm_size isolation", fields{
-		"context": text.withAfter((*document).resolveBuildContext), "additional_contexts": namedMappingOf(text.withAfter((*document).resolveBuildContext)).withShortSyntax((*document).expandPairs),
+		"context": text.withPostProcessing((*document).resolveBuildContext), "additional_contexts": namedMappingOf(text.withPostProcessing((*document).resolveBuildContext)).withShortSyntax((*document).expandPairs),
 		"extra_hosts": hosts, "secrets": listOf(fileRef), "ulimits": ulimits, "tags": set,
 	}.addAll(pairs, "args ssh labels").addAll(boolean, "no_cache pull privileged").
-		addAll(texts, "entitlements cache_from cache_to no_cache_filter platforms")).withShortSyntax(scalarAsKey("context"))
+		addAll(texts, "entitlements cache_from cache_to no_cache_filter platforms")).withShortSyntax(wrapScalarUnderKey("context"))
 
 	deploy := recordOf("mode endpoint_mode", fields{
 		"replicas": integer, "labels": pairs, "update_config": rollout, "rollback_config": rollout,
@@ -125,8 +126,8 @@ var schema = sync.OnceValue(func() *shape {
 		"volume": recordOf("subpath", fields{"labels": pairs, "nocopy": boolean}),
 		"tmpfs":  recordOf("size mode", nil),
 		"image":  recordOf("subpath", nil),
-	}).withShortSyntax((*document).expandShortVolume).withAfter((*document).completeVolume)
-	port := recordOf("name mode host_ip published protocol app_protocol", fields{"target": integer}).withAfter((*document).completePort)
+	}).withShortSyntax((*document).expandShortVolume).withPostProcessing((*document).completeVolume)
+	port := recordOf("name mode host_ip published protocol app_protocol", fields{"target": integer}).withPostProcessing((*document).completePort)
 	attachment := recordOf("interface_name ipv4_address ipv6_address mac_address priority gw_priority",
 		fields{"aliases": set, "link_local_ips": set, "driver_opts": pairs, "use_service_name_alias": boolean})
 
@@ -138,17 +139,17 @@ var schema = sync.OnceValue(func() *shape {
 		"configs":    listOf(fileRef).identifiedBy(func(n *Node) string { return fileTarget(n, "configs") }),
 		"secrets":    listOf(fileRef).identifiedBy(func(n *Node) string { return fileTarget(n, "secrets") }),
 		"depends_on": namedMappingOf(recordOf("condition", fields{"restart": boolean, "required": boolean})).withShortSyntax((*document).expandDependencies),
-		"devices":    listOf(recordOf("source target permissions", nil).withShortSyntax((*document).expandDevice)).identifiedBy(valueOf("target")),
-		"dns":        set.withAfter(removeEmptyItems),
-		"env_file":   listOf(recordOf("format", fields{"path": local, "required": boolean}).withShortSyntax(scalarAsKey("path"))).identifiedBy(valueOf("path")),
+		"devices":    listOf(recordOf("source target permissions", nil).withShortSyntax((*document).expandDevice)).identifiedBy(identityByField("target")),
+		"dns":        set.withPostProcessing(removeEmptyItems),
+		"env_file":   listOf(recordOf("format", fields{"path": local, "required": boolean}).withShortSyntax(wrapScalarUnderKey("path"))).identifiedBy(identityByField("path")),
 		"label_file": listOf(local),
-		"extends":    recordOf("service", fields{"file": local}).withShortSyntax(scalarAsKey("service")),
+		"extends":    recordOf("service", fields{"file": local}).withShortSyntax(wrapScalarUnderKey("service")),
 		"healthcheck": recordOf("interval timeout start_period start_interval",
-			fields{"test": texts.withShortSyntax(expandShellTest).replacedWhole(), "retries": integer, "disable": boolean}),
+			fields{"test": texts.withShortSyntax(expandShellTest).replacedOnMerge(), "retries": integer, "disable": boolean}),
 		"logging":  recordOf("driver", fields{"options": pairs}),
 		"networks": namedMappingOf(attachment).withShortSyntax((*document).expandNames),
 		"ports":    listOf(port).withShortSyntax((*document).expandPorts).identifiedBy(portIdentity),
-		"volumes":  listOf(volume).identifiedBy(valueOf("target")),
+		"volumes":  listOf(volume).identifiedBy(identityByField("target")),
 	}.addAll(pairs, "annotations environment labels sysctls").
 		addAll(boolean, "attach init oom_kill_disable privileged read_only stdin_open tty use_api_socket").
 		addAll(integer, "cpu_count cpu_period cpu_quota cpu_shares oom_score_adj pids_limit scale").
@@ -159,20 +160,20 @@ var schema = sync.OnceValue(func() *shape {
 
 	subnet := recordOf("subnet ip_range gateway", fields{"aux_addresses": pairs})
 	return recordOf("version name", fields{
-		"include":  listOf(recordOf("", fields{"path": listOf(local), "env_file": listOf(local), "project_directory": local}).withShortSyntax(scalarAsKey("path"))),
+		"include":  listOf(recordOf("", fields{"path": listOf(local), "env_file": listOf(local), "project_directory": local}).withShortSyntax(wrapScalarUnderKey("path"))),
 		"services": namedMappingOf(service),
 		"networks": resource("driver", fields{
 			"driver_opts": pairs,
-			"ipam":        recordOf("driver", fields{"config": listOf(subnet).identifiedBy(valueOf("subnet")), "options": pairs}),
+			"ipam":        recordOf("driver", fields{"config": listOf(subnet).identifiedBy(identityByField("subnet")), "options": pairs}),
 		}.addAll(boolean, "internal enable_ipv4 enable_ipv6 attachable")),
-		"volumes": namedMappingOf(resource("driver", fields{"driver_opts": pairs, Extension: own.volume}).element.withAfter((*document).resolveBoundVolume)),
+		"volumes": namedMappingOf(resource("driver", fields{"driver_opts": pairs, Extension: own.volume}).element.withPostProcessing((*document).resolveBoundVolume)),
 		"secrets": resource("environment driver template_driver", fields{"file": local, "driver_opts": pairs, "content": text}),
 		"configs": resource("environment content template_driver", fields{"file": local}),
 		"models":  free, "jobs": free, Extension: own.project,
 	})
 })
 
-func valueOf(key string) func(*Node) string {
+func identityByField(key string) func(*Node) string {
 	return func(n *Node) string { return n.Get(key).String() }
 }
 
@@ -187,13 +188,13 @@ func (d *document) toLongSyntax(n *Node, s *shape, where string) {
 	}
 	switch {
 	case s.kind == scalar && !n.Scalar:
-		d.failValue(n, "must be one value, not a list or a mapping; quote a value that has a colon and a space, or begins with [ or {")
+		d.failAtCurrentPath(n, "must be one value, not a list or a mapping; quote a value that has a colon and a space, or begins with [ or {")
 	case s.kind == list && len(n.Entries) > 0:
-		d.failValue(n, `must be a list; begin each item with "- "`)
+		d.failAtCurrentPath(n, `must be a list; begin each item with "- "`)
 	case s.kind == list && n.Scalar:
 		n.Items = []*Node{n.detach()}
 	case s.kind >= record && (n.Scalar || len(n.Items) > 0):
-		d.failValue(n, `must be a mapping; write each entry as "KEY: VALUE"`)
+		d.failAtCurrentPath(n, `must be a mapping; write each entry as "KEY: VALUE"`)
 	}
 
 	for _, item := range n.Items {
@@ -217,7 +218,8 @@ func (d *document) toLongSyntax(n *Node, s *shape, where string) {
 	}
 }
 
-// merge returns base with over merged into it. It may modify both, so the caller must not use them again.
+// merge merges an overriding node into base, and returns the result. It may modify both nodes, so the caller must not use
+// them again.
 func merge(base, over *Node, s *shape) *Node {
 	s = cmp.Or(s, &shape{kind: anything})
 	switch {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// failValue fails with a message that begins with the path of the value being processed.
-func (d *document) failValue(n *Node, format string, args ...any) {
+// failAtCurrentPath fails with a message that begins with the path of the value being processed.
+func (d *document) failAtCurrentPath(n *Node, format string, args ...any) {
 	d.fail(n.Pos, "%s %s", d.currentPath, fmt.Sprintf(format, args...))
 }
 
@@ -21,14 +21,14 @@ func (d *document) normalizeBool(n *Node) {
 	case "false", "n", "no", "off":
 		n.setText("false")
 	default:
-		d.failValue(n, "is %s; write true or false", n.quoted())
+		d.failAtCurrentPath(n, "is %s; write true or false", n.quoted())
 	}
 }
 
 func (d *document) normalizeInt(n *Node) {
 	number, err := strconv.ParseInt(cmp.Or(n.number, n.Text), 10, 64)
 	if err != nil {
-		d.failValue(n, "is %s; write a whole number", n.quoted())
+		d.failAtCurrentPath(n, "is %s; write a whole number", n.quoted())
 	}
 	n.setText(strconv.FormatInt(number, 10))
 }
@@ -40,7 +40,7 @@ func (d *document) normalizeFileMode(n *Node) {
 		mode, err = strconv.ParseUint(n.number, 10, 32)
 	}
 	if err != nil {
-		d.failValue(n, "is %s; write an octal mode such as 0440", n.quoted())
+		d.failAtCurrentPath(n, "is %s; write an octal mode such as 0440", n.quoted())
 	}
 	n.setText(fmt.Sprintf("0%o", mode))
 }
@@ -63,7 +63,7 @@ func (d *document) itemsToEntries(n *Node, split func(item *Node) (key, value *N
 	}
 	for _, item := range n.Items {
 		if !item.Scalar {
-			d.failValue(item, "has an item that is not a text; quote an item that has a colon and a space")
+			d.failAtCurrentPath(item, "has an item that is not a text; quote an item that has a colon and a space")
 			return
 		}
 		key, value := split(item)
@@ -71,7 +71,7 @@ func (d *document) itemsToEntries(n *Node, split func(item *Node) (key, value *N
 			value = &Node{Pos: item.Pos, Null: true}
 		}
 		if key.Parts != nil {
-			value.maskedKey = key.masked()
+			value.maskedKey = key.textWithVariablesMasked()
 		}
 		n.add(key.Text, value)
 	}
@@ -82,7 +82,7 @@ func (d *document) itemsToEntries(n *Node, split func(item *Node) (key, value *N
 func (d *document) expandPairs(n *Node) {
 	d.itemsToEntries(n, func(item *Node) (key, value *Node) {
 		if key, value = item.cut("="); strings.HasSuffix(key.Text, " ") {
-			d.failValue(item, "has a space after the name %s; write NAME=VALUE", key.quoted())
+			d.failAtCurrentPath(item, "has a space after the name %s; write NAME=VALUE", key.quoted())
 		}
 		return key, value
 	})
@@ -120,9 +120,9 @@ func (d *document) expandHosts(n *Node) {
 			addresses.Items = append(addresses.Items, &Node{Pos: item.Pos, Scalar: true, Text: address})
 		}
 		if value == nil || key.Text == "" || strings.Contains(key.Text, ":") {
-			d.failValue(item, "has %s; write NAME=ADDRESS", item.quoted())
+			d.failAtCurrentPath(item, "has %s; write NAME=ADDRESS", item.quoted())
 		}
-		d.chargeSize(item.Pos, len(addresses.Items), 0)
+		d.countAgainstSizeLimits(item.Pos, len(addresses.Items), 0)
 		return key, addresses
 	})
 
@@ -183,7 +183,7 @@ func (d *document) expandDevice(n *Node) {
 		return
 	}
 	if strings.Count(n.Text, ":") > 2 {
-		d.failValue(n, "has %s; write SOURCE:TARGET:PERMISSIONS", n.quoted())
+		d.failAtCurrentPath(n, "has %s; write SOURCE:TARGET:PERMISSIONS", n.quoted())
 	}
 	f := append(strings.Split(n.detach().Text, ":"), "", "")
 	n.setDefault("source", f[0])

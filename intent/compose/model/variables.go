@@ -68,9 +68,9 @@ func (x interpolator) expand(s string, depth int) []Part {
 		plain.WriteString(head)
 		for _, p := range value {
 			if p.Variable == "" {
-				x.chargeSize(x.at, 0, len(p.Text))
+				x.countAgainstSizeLimits(x.at, 0, len(p.Text))
 				plain.WriteString(p.Text)
-			} else if p.Text != "" && x.chargeSize(x.at, 1, len(p.Text)) {
+			} else if p.Text != "" && x.countAgainstSizeLimits(x.at, 1, len(p.Text)) {
 				out = append(out, Part{Text: plain.String()}, p)
 				plain.Reset()
 			}
@@ -116,7 +116,7 @@ func (x interpolator) substitute(s string, depth int) (value []Part, rest string
 		return x.expand(word, depth+1), rest
 	case set, modifier == "+":
 	case modifier == "" && x.inEnvFile:
-		// The name may be the end of a password that has a dollar sign.
+		// The warning omits the variable's name, which may really be the part of a password after a dollar sign.
 		x.warn(x.at, "a variable in line %d is not set and counts as empty; set it, or put a value with a dollar sign in single quotes", x.at.Line)
 	case modifier == "":
 		x.warn(x.at, "%s is not set and counts as empty; set it in .env or in the environment", clip.Quoted(name))

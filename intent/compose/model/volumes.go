@@ -44,7 +44,7 @@ func (d *document) expandShortVolume(n *Node) {
 	}
 	m := shortVolumeForm().FindStringSubmatchIndex(n.Text)
 	if m == nil {
-		d.failValue(n, "has %s; write SOURCE:TARGET or SOURCE:TARGET:ro, and set each variable in it", n.quoted())
+		d.failAtCurrentPath(n, "has %s; write SOURCE:TARGET or SOURCE:TARGET:ro, and set each variable in it", n.quoted())
 		return
 	}
 
@@ -88,11 +88,11 @@ func (d *document) completeVolume(n *Node) {
 	source, target := n.Get("source"), n.Get("target")
 	switch kind := n.Get("type").String(); {
 	case !slices.Contains([]string{"bind", "volume", "tmpfs", "image", "cluster", "npipe"}, kind):
-		d.failValue(n, "has an item without a valid type; write type: volume, bind or tmpfs")
+		d.failAtCurrentPath(n, "has an item without a valid type; write type: volume, bind or tmpfs")
 	case target.String() == "":
-		d.failValue(n, "has an item without a target; add the path in the container")
+		d.failAtCurrentPath(n, "has an item without a target; add the path in the container")
 	case kind == "bind" && source.String() == "":
-		d.failValue(n, "has a bind without a source; add the path, and set each variable in it")
+		d.failAtCurrentPath(n, "has a bind without a source; add the path, and set each variable in it")
 	default:
 		if target.setText(path.Clean(target.Text)); kind == "bind" {
 			d.resolveLocalPath(source)

@@ -23,13 +23,13 @@ scan:
 
 	switch {
 	case s.operator == '(':
-		d.failValue(n, "has a parenthesis outside of quotes; quote it, or write the command as a list")
+		d.failAtCurrentPath(n, "has a parenthesis outside of quotes; quote it, or write the command as a list")
 	case s.escaped || s.quote != 0:
-		d.failValue(n, "has a quote that is not closed; close it, or write the command as a list")
+		d.failAtCurrentPath(n, "has a quote that is not closed; close it, or write the command as a list")
 	case s.operator != 0:
 		d.warn(n.Pos, `%s ends at its first ; & | < or >, as in Compose, which starts no shell; write sh -c "…" to run all of it`, d.currentPath)
 	}
-	d.chargeSize(n.Pos, len(s.words), 0)
+	d.countAgainstSizeLimits(n.Pos, len(s.words), 0)
 	n.Items = s.words
 }
 
@@ -39,7 +39,7 @@ type wordSplitter struct {
 	words    []*Node
 	parts    []Part // the finished parts of the current word
 	source   Part   // the part that is being read
-	text     []byte // the bytes of the current word that come from source
+	text     []byte // the bytes of the current word that were read from the current Part
 	inWord   bool   // there is a current word, perhaps an empty one
 	first    byte   // the first byte of the current word
 	last     byte
@@ -48,7 +48,7 @@ type wordSplitter struct {
 	operator byte // the shell operator that ended the command, or 0
 }
 
-// beginPart finishes the current part of the word, and starts reading next.
+// beginPart finishes the current part of the word, and starts reading the given Part.
 func (s *wordSplitter) beginPart(next Part) {
 	if p := s.source; len(s.text) > 0 {
 		p.Text, p.Piece = string(s.text), p.Piece || p.Variable != "" && len(s.text) < len(p.Text)
@@ -90,7 +90,7 @@ func (s *wordSplitter) readByte(c byte) bool {
 		if s.operator = c; c == ')' {
 			s.operator = '('
 		}
-		s.inWord = s.inWord && (c != '>' || s.first < '0' || s.first > '9') // 2> is one operator
+		s.inWord = s.inWord && (c != '>' || s.first < '0' || s.first > '9') // drop a file descriptor number, as in 2>: it belongs to the operator
 		return false
 	}
 

@@ -44,7 +44,7 @@ var (
 func (r *report) failSyntax(file, src string, err error) {
 	text, at := err.Error(), Pos{File: file}
 	if m := yamlLine().FindStringSubmatch(text); m != nil {
-		at.Line, _ = strconv.Atoi(m[1]) // 0 without a line
+		at.Line, _ = strconv.Atoi(m[1]) // 0 if the YAML error names no line
 		text = text[len(m[0]):]
 	}
 	text = clip.Quoted(text)
@@ -66,7 +66,7 @@ func (r *report) resolveNode(file string, y *yaml.Node, depth int) *Node {
 	}
 
 	switch {
-	case !r.chargeSize(n.Pos, 1, len(y.Value)):
+	case !r.countAgainstSizeLimits(n.Pos, 1, len(y.Value)):
 	case y.Kind == yaml.AliasNode:
 		return r.resolveNode(file, y.Alias, depth+1)
 	case y.Kind == yaml.MappingNode:
