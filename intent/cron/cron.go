@@ -18,7 +18,7 @@ import (
 // Schedule is a parsed schedule, which says when a job's runs are due. It is immutable.
 type Schedule struct {
 	every time.Duration // for "@every": a run is due at each multiple of this interval since 1970
-	wall  *wallSchedule // for a cron expression; nil if every is set
+	wall  *wallSchedule // set for a cron expression; nil for an "@every" schedule
 }
 
 // Parse reads a schedule that intent.App.Validate accepts. It refuses one that
@@ -86,7 +86,7 @@ func expandDayRange(part string) []string {
 	}
 
 	from, err := strconv.Atoi(low)
-	if err != nil { // a name
+	if err != nil { // the day is given by name, such as MON
 		from = strings.Index("sunmontuewedthufrisat", strings.ToLower(low)) / 3
 	}
 	step := 1

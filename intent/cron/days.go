@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// bothDaysMark before the day of the week means that a day must match both day fields. Without it, a day must match
-// either field, unless one of them is every day.
+// bothDaysMark is a prefix of the day-of-week field. It means that a day must match both the day of the month and the day of
+// the week. Without it, matching one of the two is enough, unless one of the fields is a wildcard.
 const bothDaysMark = "&"
 
-// Explicit adds the mark & to a schedule where that is needed to run it as Debian's cron does. There a day must match
-// both day fields if one of them begins with *, as in "0 0 */2 * MON". Parse does not apply that rule by itself,
-// because schedules that earlier releases stored must keep their days.
+// Explicit prefixes the day-of-week field with & where that is needed to run the schedule as Debian's cron does. In Debian's
+// cron, a day must match both day fields if one of them begins with *, as in "0 0 */2 * MON". Parse does not apply that rule
+// by itself, because schedules that earlier releases stored must keep their days.
 func Explicit(s string) string {
 	fields := strings.Fields(s)
 	if len(fields) < 5 {

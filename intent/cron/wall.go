@@ -15,20 +15,20 @@ const allHours = 1<<24 - 1
 
 // wallSchedule is a cron expression, with the time zone whose wall clock it follows.
 //
-// Where the zone changes its clock, the rules are those of Debian's cron. A schedule
-// that names hours runs once for each of its times: skipped times are due at the change,
-// and repeated times are due the first time. A schedule for every hour follows the
-// clock: a skipped time has no run, and a repeated time has two.
+// At a clock change, such as for daylight saving time, the rules are those of Debian's cron. A schedule with specific hours
+// runs once for each of its times: a skipped time is due at the moment of the change, and a repeated time only at its first
+// occurrence. A schedule for every hour follows the clock: a skipped time has no run, and a repeated time has two.
 //
 // The parser's own handling of time zones loses whole days, because it assumes that midnight exists and that clocks
 // change by whole hours. So it gets UTC only: wall-clock times are passed as if they were UTC.
 type wallSchedule struct {
 	spec   robfig.Schedule
 	zone   *time.Location
-	hourly bool // due in every hour of its days
+	hourly bool // the hour field of the expression matches all 24 hours
 }
 
-// starBit marks a field as *. The parser's schedule then needs both day fields to match.
+// starBit is the bit by which robfig/cron marks a field written as *. If a day field has it, a day must match both day
+// fields.
 const starBit = 1 << 63
 
 func newWallSchedule(zone, expression string, bothDays bool) (*wallSchedule, error) {
@@ -66,7 +66,7 @@ func (s *wallSchedule) next(t time.Time) time.Time {
 		start, end := t.ZoneBounds()
 		at := fromWall(due, t)
 		if at.Before(start) {
-			at = start // the clock change at start skipped the due time
+			at = start // a clock change skipped the due time, so run at the moment of the change
 		}
 		if end.IsZero() || at.Before(end) {
 			return at.UTC()
@@ -109,7 +109,7 @@ func latestWallTime(t time.Time) time.Time {
 // toWall returns the wall-clock time at t, written as UTC.
 func toWall(t time.Time) time.Time { return t.UTC().Add(zoneOffset(t)) }
 
-// fromWall converts the wall-clock time due to an instant, using the zone offset in effect at t.
+// fromWall converts a wall-clock time, written as UTC, to a real instant. It uses the zone offset in effect at t.
 func fromWall(due, t time.Time) time.Time { return due.Add(-zoneOffset(t)) }
 
 func zoneOffset(t time.Time) time.Duration {
