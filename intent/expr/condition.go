@@ -16,7 +16,7 @@ import (
 
 // The bounds of a condition.
 const (
-	maxConditionCost = 1000 // of one evaluation, about 50 µs
+	maxConditionCost = 1000 // limit of one evaluation in CEL cost units; about 50 µs
 	// MaxText is the most bytes of a string that a condition reads. The cost estimate of a condition assumes this
 	// limit, and Eval treats a longer string as unknown.
 	MaxText = 256
@@ -35,7 +35,8 @@ type Vars struct {
 	env   *cel.Env
 }
 
-// NewVars declares variables. Condition.Reads and Source use their indexes in list.
+// NewVars declares the variables that conditions may read. Condition.Reads and Source identify each variable by its index in
+// list.
 func NewVars(list []Var) (*Vars, error) {
 	v := &Vars{list: slices.Clone(list), index: make(map[string]int, len(list))}
 	options := append([]cel.EnvOption{cel.StdLib(), cel.CrossTypeNumericComparisons(true), labelFunction()}, limitOptions()...)
@@ -71,7 +72,7 @@ type Condition struct {
 	src     string
 	vars    *Vars
 	reads   []int
-	direct  *directNode // the expression as a tree for fast evaluation; nil if only cel can evaluate it
+	direct  *fastEvalNode // the expression as a tree for fast evaluation; nil if only cel can evaluate it
 	program cel.Program
 }
 
@@ -79,7 +80,7 @@ type Condition struct {
 // expression is not boolean, could cost too much, or names an unknown variable, for
 // which it suggests a known one.
 func (v *Vars) Compile(src string) (*Condition, error) {
-	parsed, err := parseWithSizes(v.env, src)
+	parsed, err := parseWithSizeLiterals(v.env, src)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 		return nil, err
 	}
 
-	indexesToLookups(parsed)
+	labelIndexesToCalls(parsed)
 	checked, issues := v.env.Check(parsed)
 	if err := asError(src, issues); err != nil {
 		return nil, err
@@ -115,7 +116,7 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 		}
 	}
 	slices.Sort(c.reads)
-	c.direct = v.directTree(checked.NativeRep().Expr())
+	c.direct = v.buildFastEvalTree(checked.NativeRep().Expr())
 	return c, nil
 }
 
@@ -157,8 +158,8 @@ func (v *Vars) checkNames(src string, parsed *cel.Ast) error {
 	return nil
 }
 
-// dottedName returns the dotted name that e spells and its first identifier, and marks the name's parts in inner. The
-// identifier is nil if e begins with a value.
+// dottedName returns the dotted name that e spells, such as host.cpu, and the node of its first identifier. It adds the ids
+// of e's nested nodes to the set inner. The returned node is nil if e does not begin with an identifier.
 func dottedName(e ast.Expr, inner map[int64]bool) (string, ast.Expr) {
 	var words []string
 	for e.Kind() == ast.SelectKind {

@@ -14,42 +14,42 @@ import (
 // which can be analysed and does not allocate. Speed matters because conditions run between a copy's exit and its
 // restart. cel evaluates all other conditions. A fuzz test checks that both agree.
 
-// directNode is one node of the tree with which simple conditions are evaluated without cel.
-type directNode struct {
+// fastEvalNode is one node of the tree with which simple conditions are evaluated without cel.
+type fastEvalNode struct {
 	op        string // an operator of cel, or "var", "const", "startsWith", "endsWith"
-	args      []*directNode
+	args      []*fastEvalNode
 	index     int     // for "var": the index of the variable
 	valueType Type    // for "var" and "const": the type of the value
-	value     Value   // for "const"
-	set       []Value // for the operator in: the constants of the list
+	value     Value   // the constant, if op is "const"
+	set       []Value // the constants in the list, if op is the "in" operator
 }
 
-// directTree converts e to a tree for evaluation without cel. It returns nil if the tree does not support e.
-func (v *Vars) directTree(e ast.Expr) *directNode {
+// buildFastEvalTree converts e to a tree for evaluation without cel. It returns nil if the tree does not support e.
+func (v *Vars) buildFastEvalTree(e ast.Expr) *fastEvalNode {
 	switch e.Kind() {
 	case ast.IdentKind:
 		if i, ok := v.index[e.AsIdent()]; ok {
-			return &directNode{op: "var", index: i, valueType: v.list[i].Type}
+			return &fastEvalNode{op: "var", index: i, valueType: v.list[i].Type}
 		}
 	case ast.LiteralKind:
 		if val, ok := literalValue(e); ok {
-			return &directNode{op: "const", value: val, valueType: val.kind}
+			return &fastEvalNode{op: "const", value: val, valueType: val.kind}
 		}
 	case ast.CallKind:
-		return v.directCall(e.AsCall())
+		return v.buildFastEvalCall(e.AsCall())
 	}
 	return nil
 }
 
-func (v *Vars) directCall(call ast.CallExpr) *directNode {
+func (v *Vars) buildFastEvalCall(call ast.CallExpr) *fastEvalNode {
 	args := call.Args()
 	if call.IsMemberFunction() {
 		args = append([]ast.Expr{call.Target()}, args...)
 	}
 
-	n := &directNode{op: call.FunctionName()}
+	n := &fastEvalNode{op: call.FunctionName()}
 	if n.op == operators.In {
-		n.args = []*directNode{v.directTree(args[0])}
+		n.args = []*fastEvalNode{v.buildFastEvalTree(args[0])}
 		n.set = literalValues(args[1])
 		if n.args[0] == nil || len(n.set) == 0 || slices.ContainsFunc(n.set, func(s Value) bool { return s.kind != n.args[0].valueType }) {
 			return nil
@@ -58,7 +58,7 @@ func (v *Vars) directCall(call ast.CallExpr) *directNode {
 	}
 
 	for _, a := range args {
-		d := v.directTree(a)
+		d := v.buildFastEvalTree(a)
 		if d == nil {
 			return nil
 		}
@@ -71,7 +71,7 @@ func (v *Vars) directCall(call ast.CallExpr) *directNode {
 }
 
 // resultType returns the type of n's result.
-func (n *directNode) resultType() Type {
+func (n *fastEvalNode) resultType() Type {
 	if n.op == "var" || n.op == "const" {
 		return n.valueType
 	}
@@ -79,12 +79,12 @@ func (n *directNode) resultType() Type {
 }
 
 // isSupported reports whether the tree supports the operator of n with these argument types.
-func (n *directNode) isSupported() bool {
+func (n *fastEvalNode) isSupported() bool {
 	types := make([]Type, len(n.args))
 	for i, a := range n.args {
 		types[i] = a.resultType()
 	}
-	leaf := func(a *directNode) bool { return a.op == "var" || a.op == "const" }
+	leaf := func(a *fastEvalNode) bool { return a.op == "var" || a.op == "const" }
 	switch n.op {
 	case operators.LogicalAnd, operators.LogicalOr, operators.LogicalNot:
 		return true
@@ -134,7 +134,7 @@ func literalValues(e ast.Expr) []Value {
 }
 
 // evalValue returns the value of a leaf or a boolean node. It stores the index of the first unknown variable in missing.
-func (n *directNode) evalValue(in Source, missing *int) Value {
+func (n *fastEvalNode) evalValue(in Source, missing *int) Value {
 	switch n.op {
 	case "const":
 		return n.value
@@ -158,7 +158,7 @@ func (n *directNode) evalValue(in Source, missing *int) Value {
 }
 
 // evalTruth evaluates a boolean node by three-valued logic.
-func (n *directNode) evalTruth(in Source, missing *int) Truth {
+func (n *fastEvalNode) evalTruth(in Source, missing *int) Truth {
 	switch n.op {
 	case operators.LogicalNot:
 		return not(n.args[0].evalTruth(in, missing))
@@ -195,14 +195,14 @@ func (n *directNode) evalTruth(in Source, missing *int) Truth {
 }
 
 // evalFirstOperand returns the value of an operator's first argument, or of n itself if n is a leaf.
-func (n *directNode) evalFirstOperand(in Source, missing *int) Value {
+func (n *fastEvalNode) evalFirstOperand(in Source, missing *int) Value {
 	if len(n.args) == 0 {
 		return n.evalValue(in, missing)
 	}
 	return n.args[0].evalValue(in, missing)
 }
 
-func (n *directNode) evalIn(in Source, missing *int) Truth {
+func (n *fastEvalNode) evalIn(in Source, missing *int) Truth {
 	v := n.args[0].evalValue(in, missing)
 	if !v.Known() {
 		return Unknown
@@ -248,15 +248,15 @@ func compare(a, b Value) int {
 	case a.kind == IntType && b.kind == IntType:
 		return order(a.AsInt(), b.AsInt())
 	case a.kind == IntType:
-		return -compareMixed(b.AsFloat(), a.AsInt())
+		return -compareFloatWithInt(b.AsFloat(), a.AsInt())
 	case b.kind == IntType:
-		return compareMixed(a.AsFloat(), b.AsInt())
+		return compareFloatWithInt(a.AsFloat(), b.AsInt())
 	}
 	return order(a.AsFloat(), b.AsFloat())
 }
 
-// compareMixed orders a float and an int; the float may lie beyond all ints.
-func compareMixed(f float64, i int64) int {
+// compareFloatWithInt orders a float and an int; the float may lie beyond all ints.
+func compareFloatWithInt(f float64, i int64) int {
 	switch {
 	case f < math.MinInt64:
 		return -1
@@ -293,19 +293,19 @@ func truthOf(b bool) Truth {
 	return False
 }
 
-// Compared returns the distinct constants that the condition compares variable i with,
-// in source order. all reports whether those comparisons are its only use, so that
-// values between two neighbouring constants give the same result.
+// Compared returns the distinct constants that the condition compares variable i with, in source order. The boolean reports
+// whether the variable is used only in those comparisons. If so, all values between two neighbouring constants give the same
+// result.
 func (c *Condition) Compared(i int) (consts []Value, all bool) {
 	if c.direct == nil {
 		return nil, !slices.Contains(c.reads, i)
 	}
 	all = true
-	c.direct.collectCompared(i, &consts, &all)
+	c.direct.collectComparedConstants(i, &consts, &all)
 	return consts, all
 }
 
-func (n *directNode) collectCompared(i int, consts *[]Value, all *bool) {
+func (n *fastEvalNode) collectComparedConstants(i int, consts *[]Value, all *bool) {
 	add := func(v Value) {
 		if !slices.Contains(*consts, v) {
 			*consts = append(*consts, v)
@@ -314,7 +314,7 @@ func (n *directNode) collectCompared(i int, consts *[]Value, all *bool) {
 	mentions := false
 	for _, a := range n.args {
 		mentions = mentions || a.op == "var" && a.index == i
-		a.collectCompared(i, consts, all)
+		a.collectComparedConstants(i, consts, all)
 	}
 	if !mentions {
 		return
@@ -336,6 +336,6 @@ func (n *directNode) collectCompared(i int, consts *[]Value, all *bool) {
 }
 
 // comparesValues reports whether n is an operator other than && and ||.
-func (n *directNode) comparesValues() bool {
+func (n *fastEvalNode) comparesValues() bool {
 	return n.op != operators.LogicalAnd && n.op != operators.LogicalOr
 }

@@ -15,8 +15,8 @@ import (
 // The bounds of an expression. A unit of cost is about 50 ns.
 const (
 	maxSource = intent.MaxExpression
-	maxCost   = 10000 // of one evaluation
-	maxDepth  = 50    // of nesting
+	maxCost   = 10000 // limit of one evaluation of a placement expression, in CEL cost units
+	maxDepth  = 50    // maximum nesting depth of an expression
 	maxNodes  = 1000
 	maxLabel  = 256 // bytes of a label's value
 
@@ -58,7 +58,7 @@ func CheckSyntax(src string) error {
 	if err != nil {
 		return fmt.Errorf("make environment: %w", err)
 	}
-	_, err = parseWithSizes(env, src)
+	_, err = parseWithSizeLiterals(env, src)
 	return err
 }
 
@@ -133,7 +133,7 @@ func rewordMessage(message string) string {
 	}
 
 	if m := overloadMessage().FindStringSubmatch(message); m != nil {
-		op := strings.Trim(m[1], "_@!") // _==_ is how cel calls ==
+		op := strings.Trim(m[1], "_@!") // CEL names its operators like _==_
 		if op == "" {
 			op = "!"
 		}

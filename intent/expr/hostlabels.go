@@ -33,9 +33,9 @@ func JoinLabels(labels map[string]string) string {
 	return strings.Join(pairs, ",")
 }
 
-// labelIn returns the value of a label in the result of JoinLabels, empty if there is none.
-func labelIn(joined, name string) string {
-	const comma = "\x00" // no label has a control character
+// lookupJoinedLabel returns the value of a label in the result of JoinLabels, empty if there is none.
+func lookupJoinedLabel(joined, name string) string {
+	const comma = "\x00" // NUL can stand in for an escaped comma, because no label contains it
 	for pair := range strings.SplitSeq(strings.ReplaceAll(joined, ",,", comma), ",") {
 		if value, ok := strings.CutPrefix(pair, name+"="); ok {
 			return strings.ReplaceAll(value, comma, ",")
@@ -47,7 +47,7 @@ func labelIn(joined, name string) string {
 func labelFunction() cel.EnvOption {
 	return cel.Function(labelLookupFunc, cel.Overload("label", []*cel.Type{cel.StringType, cel.StringType}, cel.StringType,
 		cel.BinaryBinding(func(joined, name ref.Val) ref.Val {
-			return types.String(labelIn(string(joined.(types.String)), string(name.(types.String))))
+			return types.String(lookupJoinedLabel(string(joined.(types.String)), string(name.(types.String))))
 		})))
 }
 
@@ -60,8 +60,8 @@ func indexesHostLabels(call ast.Expr) bool {
 	return name == HostLabels
 }
 
-// indexesToLookups replaces each host.labels[…] by a call of labelLookupFunc.
-func indexesToLookups(parsed *cel.Ast) {
+// labelIndexesToCalls replaces each host.labels[…] by a call of labelLookupFunc.
+func labelIndexesToCalls(parsed *cel.Ast) {
 	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() == ast.CallKind && indexesHostLabels(e) {
 			e.SetKindCase(ast.NewExprFactory().NewCall(e.ID(), labelLookupFunc, e.AsCall().Args()...))

@@ -13,9 +13,9 @@ import (
 // indexedLabelPrefix is the prefix of the variable that replaces labels['NAME']. No identifier can begin with it.
 const indexedLabelPrefix = "label:"
 
-// indexesToNames replaces each labels['NAME'] by a variable. A real map variable would collide with a label that is
+// labelIndexesToVariables replaces each labels['NAME'] by a variable. A real map variable would collide with a label that is
 // called labels, and indexing it would fail on a host that lacks NAME.
-func indexesToNames(parsed *cel.Ast) {
+func labelIndexesToVariables(parsed *cel.Ast) {
 	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.Index {
 			return

@@ -13,7 +13,7 @@ import (
 // Placement is a compiled boolean expression over the labels of a host.
 type Placement struct {
 	src     string
-	labels  []string // the variables that it reads; see indexedLabelPrefix
+	labels  []string // CEL variables that the expression reads; labels['NAME'] appears as "label:NAME"
 	program cel.Program
 }
 
@@ -31,7 +31,7 @@ func CompilePlacement(src string) (*Placement, error) {
 	}
 
 	// Each name in the expression is a label, and is declared as a string variable.
-	indexesToNames(parsed)
+	labelIndexesToVariables(parsed)
 	labels := identifiers(parsed)
 	vars := make([]cel.EnvOption, len(labels))
 	for i, l := range labels {

@@ -22,19 +22,20 @@ func HasSize(src string) bool {
 	return slices.ContainsFunc(sizeOrText().FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
 }
 
-// ReadsGroup reports whether a condition names a variable of a group, such as requests.
+// ReadsGroup reports whether a condition names a variable of a group. The group is the first word of a dotted variable name,
+// such as "requests".
 func ReadsGroup(src, group string) bool {
 	return slices.Contains(sizeOrText().FindAllString(src, -1), group)
 }
 
-// parseWithSizes parses a condition that may contain size literals such as 2GiB, which CEL lacks. For parsing, each
+// parseWithSizeLiterals parses a condition that may contain size literals such as 2GiB, which CEL lacks. For parsing, each
 // size is masked by an identifier of the same length, which keeps the columns of errors correct.
-func parseWithSizes(env *cel.Env, src string) (*cel.Ast, error) {
+func parseWithSizeLiterals(env *cel.Env, src string) (*cel.Ast, error) {
 	if len(src) > maxSource {
 		return parse(env, src) // parse refuses a source that is too long
 	}
 
-	masked, sizes := []byte(src), map[int]intent.Bytes{} // by the offset in characters
+	masked, sizes := []byte(src), map[int]intent.Bytes{} // sizes maps the character offset of each size literal to its value
 	for _, match := range sizeOrText().FindAllStringSubmatchIndex(src, -1) {
 		from, to := match[2], match[3]
 		var size intent.Bytes
