@@ -20,7 +20,7 @@ type block struct {
 	fieldRanges     map[string]hcl.Range
 	path            string    // the key of this block in fieldRanges; "" for the app or reflex itself
 	header          hcl.Range // the position of the block's type and labels
-	name            string    // the label
+	name            string    // the text of the block's label, if it has one
 	label           hcl.Range
 	problemsAtStart int // how many problems the file had when decoding of this block began
 	attrs           hcl.Attributes
@@ -47,7 +47,7 @@ func (b *block) readBody(body hcl.Body, attrs, blocks []string, labelled ...stri
 	}
 
 	content, diags := body.Content(schema)
-	diags = b.explainForeignNames(body, diags, slices.Contains(blocks, "app"))
+	diags = b.explainKeysOfOtherTools(body, diags, slices.Contains(blocks, "app"))
 	for _, d := range diags {
 		if strings.HasPrefix(d.Summary, "Unsupported ") && !strings.Contains(d.Detail, "Did you mean") {
 			d.Detail += " This place takes " + strings.Join(slices.Concat(attrs, blocks), ", ") + "."
@@ -95,7 +95,8 @@ func (b *block) decodeSingle(kind string, decode func(*block, hcl.Body)) {
 	}
 }
 
-// decodeKeyed decodes the child blocks of one type whose labels are the keys of field. It refuses a duplicate label.
+// decodeKeyed decodes the child blocks of one type, whose labels are unique keys within the named field. It refuses a
+// duplicate label.
 func (b *block) decodeKeyed(kind, field string, decode func(*block, hcl.Body)) {
 	seen := make(map[string]hcl.Range)
 	for _, raw := range b.children.OfType(kind) {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
 )
 
-// decode reads the body of b into a struct, whose fields package fields describes.
+// decode reads the body of an HCL block into a struct. fields.Of maps the struct's fields to attributes and child blocks.
 func (b *block) decode(body hcl.Body, into reflect.Value) {
 	attrs, blocks := splitFields(into.Type(), keyOrders[into.Type()].listed)
 	var attrKeys, blockKeys, labelled []string
@@ -65,7 +65,7 @@ func (b *block) decodeAttribute(f fields.Field, v reflect.Value) {
 		if b.decodeStrings(f.Key, into); f.Expr {
 			*into = mapStrings(*into, unescape)
 		}
-	default: // a kind of string
+	default: // string, or a named string type
 		var text string
 		if b.decodeString(f.Key, &text); f.Expr {
 			text = unescape(text)

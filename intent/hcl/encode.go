@@ -53,7 +53,7 @@ func (s blockWriter) encodeAttribute(f fields.Field, v reflect.Value) {
 			value = mapStrings(value, intent.Literal)
 		}
 		s.writeList(f.Key, value)
-	default: // a kind of string
+	default: // string, or a named string type
 		if f.Expr {
 			s.writeString(f.Key, intent.Literal(v.String()))
 		} else {

@@ -51,7 +51,7 @@ func (e *Error) Error() string {
 type sourceFile struct {
 	src      []byte
 	problems []Problem
-	judge    Judge // nil: reflexes are not compiled
+	judge    Judge // validates reflexes; if nil, their conditions are not compiled
 	// checkPlaceholder validates placeholders while the body of a webhook or a notify is read. nil means
 	// intent.CheckPlaceholder.
 	checkPlaceholder func(name string) error

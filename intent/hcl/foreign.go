@@ -135,9 +135,9 @@ func orElse(v, otherwise string) string {
 	return v
 }
 
-// explainForeignNames records advice for each unsupported name that comes from another tool, and returns the remaining
+// explainKeysOfOtherTools records advice for each unsupported name that comes from another tool, and returns the remaining
 // diagnostics.
-func (b *block) explainForeignNames(body hcl.Body, diags hcl.Diagnostics, top bool) hcl.Diagnostics {
+func (b *block) explainKeysOfOtherTools(body hcl.Body, diags hcl.Diagnostics, top bool) hcl.Diagnostics {
 	native, ok := body.(*hclsyntax.Body)
 	if !ok {
 		return diags

@@ -6,9 +6,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// DecodeBlock reads the inside of one block, such as that of update, into its struct of package
-// intent. Attributes that src lacks keep their values, and lists grow. The result is not validated.
-// The error is an *Error.
+// DecodeBlock decodes the body of one HCL block, such as an update block, into the matching struct of package intent. Fields
+// that src does not set keep their values, and lists are appended to. The result is not validated. The error is an *Error.
 func DecodeBlock[T any](src []byte, into *T) error {
 	f := &sourceFile{src: src}
 	if body := parseSyntax(f, ""); body != nil {

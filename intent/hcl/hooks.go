@@ -25,7 +25,7 @@ type hookKey struct {
 	key string
 }
 
-func hookOf[T any](key string, read func(*block, *T), write func(blockWriter, T)) func(map[hookKey]hook) {
+func newAttributeHook[T any](key string, read func(*block, *T), write func(blockWriter, T)) func(map[hookKey]hook) {
 	var h hook
 	if read != nil {
 		h.read = func(b *block, v reflect.Value) { read(b, v.Addr().Interface().(*T)) }
@@ -45,13 +45,13 @@ func hookTable(list ...func(map[hookKey]hook)) map[hookKey]hook {
 }
 
 var hooks = hookTable(
-	hookOf("schedule", func(b *block, a *intent.App) {
+	newAttributeHook("schedule", func(b *block, a *intent.App) {
 		b.decodeString("schedule", &a.Schedule)
 		a.Schedule = normalizeDurationAfter("@every ", a.Schedule)
 		// An empty schedule would turn a job into an app that is restarted for ever.
 		b.refuseEmpty("schedule", a.Schedule == "", `write when the job runs, as in "0 3 * * *", or leave it out`)
 	}, nil),
-	hookOf("expose", func(b *block, r *intent.Run) {
+	newAttributeHook("expose", func(b *block, r *intent.Run) {
 		var expose bool
 		r.NoExpose = b.decodeBool("expose", &expose) && !expose
 	}, func(s blockWriter, r intent.Run) {
@@ -59,13 +59,13 @@ var hooks = hookTable(
 			s.body.SetAttributeValue("expose", cty.False)
 		}
 	}),
-	hookOf("context", nil, func(s blockWriter, b intent.Build) { s.writeString("context", cmp.Or(b.Context, ".")) }),
-	hookOf("hosts", func(b *block, p *intent.Place) {
+	newAttributeHook("context", nil, func(s blockWriter, b intent.Build) { s.writeString("context", cmp.Or(b.Context, ".")) }),
+	newAttributeHook("hosts", func(b *block, p *intent.Place) {
 		b.decodeStrings("hosts", &p.Hosts)
 		b.refuseEmpty("hosts", len(p.Hosts) == 0, "name a host, or leave it out to allow every host")
 	}, nil),
-	hookOf("status", func(b *block, c *intent.Check) { b.decodeStatusCodes("status", &c.Status) }, func(s blockWriter, c intent.Check) { s.writeStatusCodes("status", c.Status) }),
-	hookOf("limit", func(b *block, r *intent.Restart) {
+	newAttributeHook("status", func(b *block, c *intent.Check) { b.decodeStatusCodes("status", &c.Status) }, func(s blockWriter, c intent.Check) { s.writeStatusCodes("status", c.Status) }),
+	newAttributeHook("limit", func(b *block, r *intent.Restart) {
 		b.decodeInt("limit", &r.Limit, false)
 		r.Never = r.Limit == 0
 	}, func(s blockWriter, r intent.Restart) {
@@ -73,12 +73,12 @@ var hooks = hookTable(
 			s.body.SetAttributeValue("limit", cty.Zero)
 		}
 	}),
-	hookOf("max_error_rate", func(b *block, u *intent.Update) { b.decodeRatio("max_error_rate", &u.MaxErrorRate) }, nil),
-	hookOf("limit", func(b *block, r *intent.Reflex) {
+	newAttributeHook("max_error_rate", func(b *block, u *intent.Update) { b.decodeRatio("max_error_rate", &u.MaxErrorRate) }, nil),
+	newAttributeHook("limit", func(b *block, r *intent.Reflex) {
 		b.decodeString("limit", &r.Limit)
 		r.Limit = normalizeDurationAfter("/", r.Limit)
 	}, nil),
-	hookOf("act", func(b *block, r *intent.Reflex) {
+	newAttributeHook("act", func(b *block, r *intent.Reflex) {
 		for i, e := range b.listElements("act") {
 			r.Act = append(r.Act, b.decodeAction(e, b.fieldPath("act")+"["+strconv.Itoa(i)+"]"))
 		}
@@ -89,17 +89,17 @@ var hooks = hookTable(
 		}
 		s.body.SetAttributeRaw("act", hclwrite.TokensForTuple(acts))
 	}),
-	hookOf("hosts", func(b *block, in *intent.Ingress) {
+	newAttributeHook("hosts", func(b *block, in *intent.Ingress) {
 		b.decodeStrings("hosts", &in.Hosts)
 		b.refuseEmpty("hosts", len(in.Hosts) == 0, "name a host, or leave it out for every host")
 	}, nil),
-	hookOf("clients", func(b *block, r *intent.Route) {
+	newAttributeHook("clients", func(b *block, r *intent.Route) {
 		var list []string
 		b.decodeStrings("clients", &list)
 		r.Clients = intent.Clients(strings.Join(list, " "))
 		b.refuseEmpty("clients", r.Clients == "", "name a network, or leave it out to allow all clients")
 	}, func(s blockWriter, r intent.Route) { s.writeList("clients", strings.Fields(string(r.Clients))) }),
-	hookOf("body", func(b *block, n *intent.Notify) {
+	newAttributeHook("body", func(b *block, n *intent.Notify) {
 		b.checkPlaceholder = intent.CheckNotifyPlaceholder
 		b.decodeString("body", &n.Body)
 		b.checkPlaceholder = nil
@@ -125,7 +125,7 @@ func (b *block) decodeRatio(name string, into *float64) {
 
 	number, percent := strings.CutSuffix(s, "%")
 	if number = strings.TrimSpace(number); percent {
-		number += "e-2" // a division would round
+		number += "e-2" // dividing the parsed number by 100 would add a rounding error
 	}
 	v, err := strconv.ParseFloat(number, 64)
 	if err != nil || v == 0 {

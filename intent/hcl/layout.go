@@ -20,8 +20,8 @@ var keyOrders = map[reflect.Type]struct{ listed, printed string }{
 	reflect.TypeFor[intent.Check]():   {"path port scheme headers status", "path port command every timeout grace failures live scheme status"},
 }
 
-// splitFields returns the fields of a struct that are HCL attributes, and those that are blocks. The space-separated
-// keys in first come first.
+// splitFields returns the fields of a struct that are HCL attributes, and those that are blocks. The second argument lists,
+// separated by spaces, the keys to put at the front.
 func splitFields(t reflect.Type, first string) (attrs, blocks []fields.Field) {
 	keys := strings.Fields(first)
 	place := func(f fields.Field) int {

@@ -22,7 +22,7 @@ import (
 // Bounds on the input.
 const (
 	maxFile  = intent.MaxIntents // bytes of a file
-	maxFiles = 1000              // of a directory
+	maxFiles = 1000              // maximum number of HCL files in one directory
 	maxDepth = 16                // nesting of brackets and blocks; valid declarations need 5
 )
 
@@ -44,7 +44,7 @@ func ParseJudged(filename string, src []byte, judge Judge) (intent.Intents, erro
 
 // Options are the settings for reading declarations.
 type Options struct {
-	Judge Judge // nil: reflexes are not compiled
+	Judge Judge // validates reflexes; if nil, their conditions are not compiled
 	// Vars holds the values of variables, as --var gives them. The value of a variable whose default
 	// is a list or a map is HCL. Any other value is plain text.
 	Vars map[string]string
@@ -111,7 +111,7 @@ func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
 		}
 	}
 
-	if err := r.vars.checkGiven(); err != nil && len(parsed) == len(files) {
+	if err := r.vars.rejectUndeclaredValues(); err != nil && len(parsed) == len(files) {
 		return all, err
 	}
 
@@ -208,7 +208,7 @@ func parseSyntax(f *sourceFile, filename string) *hclsyntax.Body {
 		return nil
 	}
 
-	f.src = withReadableHeredocs(textfile.Decode(f.src))
+	f.src = trimHeredocOpeners(textfile.Decode(f.src))
 	if !checkTokens(f, filename) {
 		return nil
 	}
@@ -226,8 +226,8 @@ func parseSyntax(f *sourceFile, filename string) *hclsyntax.Body {
 	return file.Body.(*hclsyntax.Body)
 }
 
-// withReadableHeredocs removes trailing spaces after <<NAME, which would keep the lexer from recognizing a heredoc.
-func withReadableHeredocs(src []byte) []byte {
+// trimHeredocOpeners removes trailing spaces after <<NAME, which would keep the lexer from recognizing a heredoc.
+func trimHeredocOpeners(src []byte) []byte {
 	trimmed := textfile.TrimHeredocs(src)
 	if len(trimmed) == len(src) {
 		return src
@@ -239,8 +239,8 @@ func withReadableHeredocs(src []byte) []byte {
 	return src
 }
 
-// decodeFile adds the declarations of a file, whose variables are filled in, to all. seen has the positions of earlier
-// declarations, by kind and name. renamed maps the labels of apps to their names.
+// decodeFile decodes the declarations of one file, and adds them to *all. The file's variables must already be filled in.
+// seen has the positions of earlier declarations, by kind and name. renamed maps the labels of apps to their names.
 func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string]hcl.Range, renamed map[string]string) {
 	f, start := file.sourceFile, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 	root, in := &block{sourceFile: f, fieldRanges: map[string]hcl.Range{}, header: start}, reflect.ValueOf(all).Elem()
@@ -313,7 +313,7 @@ func reportValidation(b *block, err error, expressions []intent.Expression) {
 			continue
 		}
 		if err := expr.Check(e.Source, e.Placement); err != nil {
-			b.addf(narrowToError(b, b.rangeOf(e.Path), err), "%s%s", fieldPrefix(e.Path), expressionErrorText(err))
+			b.addf(narrowRangeToError(b, b.rangeOf(e.Path), err), "%s%s", fieldPrefix(e.Path), expressionErrorText(err))
 		}
 	}
 }
@@ -348,9 +348,9 @@ func expressionErrorText(err error) string {
 	return err.Error()
 }
 
-// narrowToError narrows the range of a quoted expression to the character that err points at. That works only if the
+// narrowRangeToError narrows the range of a quoted expression to the character that err points at. That works only if the
 // file has the expression verbatim, on one line and without escapes; otherwise the range is returned unchanged.
-func narrowToError(b *block, at hcl.Range, err error) hcl.Range {
+func narrowRangeToError(b *block, at hcl.Range, err error) hcl.Range {
 	var e *expr.Error
 	if !errors.As(err, &e) || e.Line != 1 || at.End.Byte > len(b.src) || at.Start.Byte >= at.End.Byte {
 		return at
@@ -405,7 +405,7 @@ func checkTokens(f *sourceFile, filename string) bool {
 			depth--
 		case hclsyntax.TokenMinus:
 			if i+1 < len(tokens) && tokens[i+1].Type == hclsyntax.TokenNumberLit {
-				continue // a sign; refused later where it makes no sense
+				continue // the sign of a negative number, not an operator; its range is checked later
 			}
 		}
 		if slices.Contains(operators, t.Type) {

@@ -23,9 +23,9 @@ func (f *sourceFile) joinTemplate(parts []hclsyntax.Expression) (string, bool) {
 	escape := escape
 	for _, part := range parts {
 		switch part := part.(type) {
-		case filledText:
+		case variableTextExpr:
 			text.WriteString(part.text)
-			escape = intent.Literal // with a variable's text, escape every "${", with no exception for isDoubledPlaceholder
+			escape = intent.Literal // in a string that uses a variable, no $${…} counts as a placeholder
 		case *hclsyntax.LiteralValueExpr:
 			if part.Val.IsNull() || part.Val.Type() != cty.String {
 				f.addf(part.Range(), "unexpected ${%s}; write the value itself, or $${ for a literal ${", f.sourceText(part.Range()))
@@ -67,19 +67,19 @@ var placeholderOpening = lazyregexp.New(`\$\{(?:[a-z0-9.-]+\})?`)
 // that the host does not fill it in.
 func escape(text string) string {
 	return placeholderOpening().ReplaceAllStringFunc(text, func(match string) string {
-		if isDoubledPlaceholder(strings.TrimSuffix(match[len("${"):], "}")) {
+		if isPlaceholderDespiteEscape(strings.TrimSuffix(match[len("${"):], "}")) {
 			return match
 		}
 		return intent.Literal(match)
 	})
 }
 
-// isDoubledPlaceholder reports whether $${name} counts as a placeholder despite the doubled $. That spelling is needed
+// isPlaceholderDespiteEscape reports whether $${name} counts as a placeholder despite the doubled $. That spelling is needed
 // because HCL cannot parse some names that begin with a digit, and earlier releases printed $${state.dir}.
-func isDoubledPlaceholder(name string) bool {
+func isPlaceholderDespiteEscape(name string) bool {
 	ref, _, ok := intent.ParseReference(name)
 	if _, port := ref.Split(); ok && port[0] <= '9' {
-		return true // app.db.80.host has the form of a reference to a copy
+		return true // parsablePlaceholder would mistake the port in app.db.80.host for a copy number
 	}
 	return intent.CheckPlaceholder(name) == nil && (name == intent.PlaceholderStateDir || !parsablePlaceholder().MatchString("${"+name+"}"))
 }
@@ -98,7 +98,7 @@ func mapStrings(list []string, change func(string) string) (out []string) {
 // checkInterpolation refuses an interpolation that is more than a name, such as a shell's ${HOME:-/tmp}, for which the
 // parser would only complain about operators. It reports whether parsing may go on. tokens begins with the "${".
 func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
-	end := 1 // the final EOF token ends the loop; a comment token such as #A} may hold the closing brace
+	end := 1 // the loop stops at EOF at the latest; a comment token such as #A} may hide the "}"
 	for slices.Contains(nameTokens, tokens[end].Type) && !bytes.Contains(tokens[end].Bytes, []byte("}")) {
 		end++
 	}
@@ -108,7 +108,7 @@ func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
 	name, _, closed := bytes.Cut(f.src[tokens[0].Range.End.Byte:], []byte("}"))
 	err := intent.CheckPlaceholder(string(name))
 	if !closed || err == nil {
-		return true // the parser reports it
+		return true // leave the error to the HCL parser
 	}
 	f.addf(tokens[1].Range, "%v", err)
 	return false

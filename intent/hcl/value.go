@@ -24,7 +24,7 @@ func (f *sourceFile) scalarText(e hclsyntax.Expression) (string, bool) {
 		return f.joinTemplate([]hclsyntax.Expression{e.Wrapped})
 	case *hclsyntax.LiteralValueExpr:
 		return f.literalValueText(e)
-	case filledText:
+	case variableTextExpr:
 		return intent.Literal(e.text), true
 	case *hclsyntax.UnaryOpExpr:
 		if text, ok := f.scalarText(e.Val); ok && e.Op == hclsyntax.OpNegate {
@@ -74,7 +74,8 @@ func (f *sourceFile) traversalText(t hcl.Traversal) string {
 		case hcl.TraverseAttr:
 			out.WriteString("." + step.Name)
 		case hcl.TraverseIndex:
-			// port.080 is read as an index; so is port["x"], which is no placeholder.
+			// HCL parses port.080 as an index, so take its text from the source. A real index such as port["x"] is not a
+			// valid placeholder.
 			if name := f.sourceText(step.SrcRange); strings.HasPrefix(name, ".") {
 				out.WriteString(name)
 			} else {
@@ -167,7 +168,7 @@ func (b *block) decodeFloat(name string, into *float64) {
 	v, err := strconv.ParseFloat(s, 64)
 	if err != nil {
 		hint := ""
-		if milli, err := strconv.Atoi(strings.TrimSuffix(s, "m")); err == nil { // as Kubernetes writes cores
+		if milli, err := strconv.Atoi(strings.TrimSuffix(s, "m")); err == nil { // Kubernetes millicores, such as 500m
 			hint = fmt.Sprintf("; write %s = %g", name, float64(milli)/1000)
 		}
 		b.addf(a.Expr.Range(), "%s: %s is not a number%s", name, quoteForMessage(s), hint)

@@ -29,9 +29,9 @@ const (
 // variableValue is the value of a variable.
 type variableValue struct {
 	kind  valueKind
-	text  string   // for a list or a map: its source text
-	keys  []string // of a map
-	items []string // of a list or a map
+	text  string   // the value of a scalar, or the HCL source text of a list or a map
+	keys  []string // the keys, if the value is a map
+	items []string // the elements of a list, or the values of a map in the order of its keys
 }
 
 func (v variableValue) isScalar() bool { return v.kind != kindList && v.kind != kindMap }
@@ -40,7 +40,7 @@ func (v variableValue) isScalar() bool { return v.kind != kindList && v.kind != 
 type variables struct {
 	given     map[string]string
 	declared  map[string]hcl.Range
-	values    map[string]variableValue // a declared variable with a problem has none
+	values    map[string]variableValue // values by variable name; a variable with an error has no entry
 	bytesLeft int                      // how many more bytes the uses of variables may add to the files
 }
 
@@ -70,7 +70,7 @@ func (vs *variables) declare(b topBlock) {
 	switch {
 	case b.hasFailed():
 	case given:
-		if other, ok := parseGivenValue(v.kind, text); ok {
+		if other, ok := parseVarFlagValue(v.kind, text); ok {
 			vs.values[b.name] = other
 		} else {
 			b.addf(b.label, "variable %s takes %s, like its default, and has got %s", b.name, v.kind, quoteForMessage(text))
@@ -82,8 +82,8 @@ func (vs *variables) declare(b topBlock) {
 	}
 }
 
-// parseGivenValue parses the text of a --var as a value of this kind. Only a list or a map is parsed as HCL.
-func parseGivenValue(kind valueKind, text string) (variableValue, bool) {
+// parseVarFlagValue parses the text of a --var as a value of this kind. Only a list or a map is parsed as HCL.
+func parseVarFlagValue(kind valueKind, text string) (variableValue, bool) {
 	switch v := (variableValue{kind: kind, text: text}); kind {
 	case kindText:
 		return v, true
@@ -145,8 +145,8 @@ func (f *sourceFile) plainText(e hclsyntax.Expression) string {
 	return unescape(s)
 }
 
-// checkGiven refuses a value for a variable that no file declares.
-func (vs *variables) checkGiven() error {
+// rejectUndeclaredValues refuses a value for a variable that no file declares.
+func (vs *variables) rejectUndeclaredValues() error {
 	known := slices.Sorted(maps.Keys(vs.declared))
 	for _, name := range slices.Sorted(maps.Keys(vs.given)) {
 		if !slices.Contains(known, name) {
@@ -181,9 +181,9 @@ func ParseVars(filename string, src []byte) (map[string]string, error) {
 	return out, nil
 }
 
-// filledText is a syntax node with a variable's text, which replaces a use of the variable. Nothing in it counts as a
+// variableTextExpr is a syntax node with a variable's text, which replaces a use of the variable. Nothing in it counts as a
 // placeholder.
-type filledText struct {
+type variableTextExpr struct {
 	*hclsyntax.LiteralValueExpr
 	text string
 }
@@ -296,9 +296,9 @@ func (r *variableFiller) fillPart(part hclsyntax.Expression) hclsyntax.Expressio
 		if !v.isScalar() {
 			r.addf(e.Range(), "%s is %s, and cannot stand in a string", r.traversalText(e.Traversal), v.kind)
 		}
-		return textAt(v.text, e.Range())
+		return newVariableTextExpr(v.text, e.Range())
 	}
-	if step, ok := secondStep(e); ok {
+	if step, ok := attributeAfterRoot(e); ok {
 		if name, ok := r.renamed[e.Traversal.RootName()][step.Name]; ok {
 			e.Traversal[1] = hcl.TraverseAttr{Name: name, SrcRange: step.SrcRange}
 		}
@@ -306,7 +306,7 @@ func (r *variableFiller) fillPart(part hclsyntax.Expression) hclsyntax.Expressio
 	return e
 }
 
-func secondStep(e *hclsyntax.ScopeTraversalExpr) (step hcl.TraverseAttr, ok bool) {
+func attributeAfterRoot(e *hclsyntax.ScopeTraversalExpr) (step hcl.TraverseAttr, ok bool) {
 	if len(e.Traversal) > 1 {
 		step, ok = e.Traversal[1].(hcl.TraverseAttr)
 	}
@@ -315,7 +315,7 @@ func secondStep(e *hclsyntax.ScopeTraversalExpr) (step hcl.TraverseAttr, ok bool
 
 // lookup returns the value of var.NAME. ok is false for any other name.
 func (r *variableFiller) lookup(e *hclsyntax.ScopeTraversalExpr) (v variableValue, ok bool) {
-	step, named := secondStep(e)
+	step, named := attributeAfterRoot(e)
 	if !named || e.Traversal.RootName() != "var" {
 		return v, false
 	}
@@ -327,9 +327,9 @@ func (r *variableFiller) lookup(e *hclsyntax.ScopeTraversalExpr) (v variableValu
 		r.addf(e.Range(), "a variable is used as a whole: var.%s", step.Name)
 	case !declared:
 		r.addf(e.Range(), "var.%s: %s", step.Name, undeclaredMessage(step.Name, slices.Sorted(maps.Keys(r.vars.declared))))
-	case !has || r.vars.bytesLeft < 0: // reported already
+	case !has || r.vars.bytesLeft < 0: // the invalid value or the exceeded size limit was already reported
 	default:
-		const node = 32 // the bytes that an item counts for, beyond its text
+		const node = 32 // overhead in bytes that each list or map item counts against the size limit
 		if r.vars.bytesLeft -= len(v.text) + node*len(v.items); r.vars.bytesLeft >= 0 {
 			return v, true
 		}
@@ -339,30 +339,30 @@ func (r *variableFiller) lookup(e *hclsyntax.ScopeTraversalExpr) (v variableValu
 	return variableValue{kind: kindText}, true
 }
 
-// expression returns v as a syntax node with the source range at.
+// expression returns v as an HCL syntax node with the given source range.
 func (v variableValue) expression(at hcl.Range) hclsyntax.Expression {
 	switch v.kind {
 	case kindList:
 		list := &hclsyntax.TupleConsExpr{SrcRange: at, OpenRange: at}
 		for _, item := range v.items {
-			list.Exprs = append(list.Exprs, textAt(item, at))
+			list.Exprs = append(list.Exprs, newVariableTextExpr(item, at))
 		}
 		return list
 	case kindMap:
 		object := &hclsyntax.ObjectConsExpr{SrcRange: at, OpenRange: at}
 		for i, key := range v.keys {
-			object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: &hclsyntax.ObjectConsKeyExpr{Wrapped: textAt(key, at)}, ValueExpr: textAt(v.items[i], at)})
+			object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: &hclsyntax.ObjectConsKeyExpr{Wrapped: newVariableTextExpr(key, at)}, ValueExpr: newVariableTextExpr(v.items[i], at)})
 		}
 		return object
 	}
 	if on, err := strconv.ParseBool(v.text); err == nil && v.text == strconv.FormatBool(on) {
 		return &hclsyntax.LiteralValueExpr{Val: cty.BoolVal(on), SrcRange: at}
 	}
-	return textAt(v.text, at)
+	return newVariableTextExpr(v.text, at)
 }
 
-func textAt(text string, at hcl.Range) filledText {
-	return filledText{&hclsyntax.LiteralValueExpr{Val: cty.StringVal(""), SrcRange: at}, text}
+func newVariableTextExpr(text string, at hcl.Range) variableTextExpr {
+	return variableTextExpr{&hclsyntax.LiteralValueExpr{Val: cty.StringVal(""), SrcRange: at}, text}
 }
 
 // replaceAppLabels replaces the labels of renamed apps by their names, in the fields that refer to other apps.
