@@ -23,8 +23,8 @@ const Local = "local"
 
 // Target describes the agent that a command calls: its address or login, and the credentials to use.
 type Target struct {
-	// Addr is an address or a list of addresses, as the user gave it. If it is empty, the command calls
-	// the hosts of Login, or without one the default socket.
+	// Addr is an address or a list of addresses, as the user gave it. If it is empty, the command calls the hosts of Login,
+	// or the default unix socket if Login is nil.
 	Addr  string
 	Login *Login    // the login whose credentials are in Files; nil if there is none
 	Files [3]string // the paths of the certificate, the key and the CA; empty if there are none
@@ -42,8 +42,8 @@ func pathExists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// Choose returns the target for an address and the name of a login, which both may be empty. These take precedence over
-// the environment variables, and those over the default login. isHost is the result of IsHost.
+// Choose selects the agent that a command calls. addr is an address and name is a login's name; either may be empty. These
+// arguments override the environment variables, which override the default login. isHost is the result of IsHost.
 func Choose(getenv func(string) string, addr, name string, isHost bool) (Target, error) {
 	vars := [3]string{getenv(Vars[0]), getenv(Vars[1]), getenv(Vars[2])}
 	switch {

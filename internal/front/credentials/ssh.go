@@ -12,7 +12,8 @@ import (
 type SSHHost struct {
 	Name        string `json:"name"`
 	Destination string `json:"destination"`
-	// Addr is the host's mesh port at the address that ssh connects to. Behind NAT, the advertised address does not work.
+	// Addr combines the address that ssh connects to with the host's mesh port. It is needed behind NAT, where the host's
+	// advertised address does not work.
 	Addr string `json:"addr,omitempty"`
 }
 
@@ -29,8 +30,8 @@ func (l Login) MeshID() (string, error) {
 	return peer.MeshID, nil
 }
 
-// Destinations returns the ssh destinations that are stored for the login now, except those of the hosts in without. The
-// host that worked last comes first, and the others follow in the order of Hosts.
+// Destinations rereads the login from disk and returns its ssh destinations, except those of the named hosts. The host that
+// worked last comes first, and the others follow in the order of Hosts.
 func (l Login) Destinations(without ...string) (dests []string) {
 	l = readLogin(l.Dir)
 	rank := func(s SSHHost) int {

@@ -27,7 +27,7 @@ const (
 	extraLoginsDir = "logins"
 	loginFile      = "login.json"
 	defaultFile    = "default" // holds the name of the default login
-	firstLoginName = "first"   // the name of a first login without loginFile
+	firstLoginName = "first"   // name given to the first login if it has no login.json
 )
 
 // MaxHosts is the most hosts that a login remembers.
@@ -44,7 +44,7 @@ type Login struct {
 	Name     string    `json:"name"`
 	Mesh     string    `json:"mesh"`
 	Operator string    `json:"operator"`
-	Addr     string    `json:"addr"`           // HOST:PORT as it was typed; behind NAT no other may work
+	Addr     string    `json:"addr"`           // HOST:PORT as the user typed it; behind NAT it may be the only address that works
 	Last     string    `json:"last,omitempty"` // the address that worked last
 	Hosts    []Host    `json:"hosts"`
 	Listed   time.Time `json:"listed,omitzero"` // when Hosts was stored
@@ -74,7 +74,7 @@ func (s Store) List() (all []Login) {
 		return nil
 	}
 	dirs := []string{s.dir}
-	further, _ := os.ReadDir(filepath.Join(s.dir, extraLoginsDir)) // most users have none
+	further, _ := os.ReadDir(filepath.Join(s.dir, extraLoginsDir)) // the directory is missing unless the user has several logins
 	for _, e := range further {
 		dirs = append(dirs, filepath.Join(s.dir, extraLoginsDir, e.Name()))
 	}
@@ -167,7 +167,7 @@ func (s Store) Default() string {
 	if s.dir == "" {
 		return ""
 	}
-	b, _ := os.ReadFile(filepath.Join(s.dir, defaultFile)) // without the file nothing is chosen
+	b, _ := os.ReadFile(filepath.Join(s.dir, defaultFile)) // a missing file means that there is no default login
 	return strings.TrimSpace(string(textfile.Decode(b)))
 }
 
@@ -182,8 +182,8 @@ func (s Store) SetDefault(name string) error {
 	return durable.ReplacePrivate(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
 }
 
-// Place returns the login that logging in creates or replaces. ca is the hash of the mesh's CA, from the token. name may
-// be empty; the result then has a name only if the login exists already.
+// Place decides where "ganglion login" stores its credentials: it returns the Login to create or replace. ca is the hash of
+// the mesh's CA, from the token. If name is empty, the result has a name only if a login for that mesh already exists.
 func (s Store) Place(name, ca string) (Login, error) {
 	if s.dir == "" {
 		return Login{}, errors.New("HOME is not set; name a directory for the credentials with --dir")
@@ -205,7 +205,8 @@ func (s Store) Place(name, ca string) (Login, error) {
 		return Login{}, fmt.Errorf("%s is the login of another mesh; choose another name, or run ganglion logout %[1]s", name)
 	}
 
-	// Use Dir itself only while there is no other login, so that a later login never becomes the default.
+	// Use the store's top directory only while there is no other login. The login there is the implicit default, which a
+	// later login must not become.
 	if len(s.List()) == 0 && (Occupant(s.dir) == "" || OfAuthority(s.dir, ca)) {
 		return Login{Name: name, Dir: s.dir}, nil
 	}
@@ -253,7 +254,7 @@ func (l Login) Save() error {
 }
 
 // Remember stores the address that last worked, and the hosts unless they are nil. It does not touch a login that was
-// replaced or removed meanwhile, or that belongs to another user, as under sudo.
+// replaced or removed meanwhile, or whose file belongs to another user, which happens under sudo.
 func (l Login) Remember(last string, hosts []Host) error {
 	stored := readLogin(l.Dir)
 	info, err := os.Stat(filepath.Join(l.Dir, loginFile))

@@ -26,7 +26,7 @@ type Part struct {
 	Engine          *Engine
 	Volume, Subpath string
 	Dir             string
-	At              string // its path within the content; empty: the root
+	At              string // where the part goes within the new volume; empty means its root
 }
 
 func (p Part) String() string {
@@ -58,8 +58,8 @@ func (c Content) Check(ctx context.Context) error {
 	return nil
 }
 
-// Pack writes the content as one stream in the format of filecopy.Pack. It completes the stream only if all parts were
-// read in full, and valid then returns nil.
+// Pack writes the content as one stream in the format of filecopy.Pack. After reading all parts in full, it calls valid, and
+// completes the stream only if that returns nil.
 func (c Content) Pack(ctx context.Context, w io.Writer, valid func() error) (skipped int, err error) {
 	all := filecopy.NewJoiner(w)
 	for i, p := range c {
@@ -102,7 +102,7 @@ func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) 
 	}()
 
 	if err = all.Add(stream, at, r.skipPaths); err == nil {
-		_, err = io.Copy(io.Discard, stream) // a command may fail after the end of its archive
+		_, err = io.Copy(io.Discard, stream) // drain the stream, to catch a command that fails after writing its archive
 	}
 	cancel()
 	stream.Close()

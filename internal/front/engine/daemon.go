@@ -20,7 +20,7 @@ func DockerSleeps(lookupEnv func(string) (string, bool)) bool {
 
 	names, _ := filepath.Glob("/proc/[0-9]*/comm") // the pattern is valid; only Linux has matches
 	for _, file := range names {
-		if name, _ := os.ReadFile(file); string(name) == "dockerd\n" { // a process may have ended
+		if name, _ := os.ReadFile(file); string(name) == "dockerd\n" { // errors are ignored, because the process may have exited
 			return false
 		}
 	}

@@ -27,13 +27,13 @@ const queryTimeout = 20 * time.Second
 
 // Engine is a container engine (Docker or podman), with the containers and volumes that it had when it was opened.
 type Engine struct {
-	Name string // one of Names
+	Name string // "docker" or "podman"
 	Path string // the path of its executable
 
-	podman   bool // it is podman, even if installed under the name docker
-	local    bool // it runs on this machine
-	rootless bool // its files have other owners outside of its user namespace
-	remapped bool // it uses Docker's userns-remap
+	podman   bool // the engine is podman, even if installed under the name docker
+	local    bool // the engine runs on this machine
+	rootless bool // the engine runs in a user namespace, so its files have other owners on the host
+	remapped bool // the engine uses Docker's userns-remap
 
 	containers []container
 	volumes    []string
@@ -71,7 +71,7 @@ func Open(ctx context.Context, name, path string) (*Engine, error) {
 	var info struct {
 		Name                          string
 		ServerErrors, SecurityOptions []string
-		Host                          *struct { // of podman
+		Host                          *struct { // only podman reports this field
 			ServiceIsRemote bool
 			Security        struct{ Rootless bool }
 		}
@@ -80,14 +80,14 @@ func Open(ctx context.Context, name, path string) (*Engine, error) {
 	if err := e.queryJSON(ctx, &info, "info", "--format", "{{json .}}"); err != nil {
 		return nil, err
 	}
-	if len(info.ServerErrors) > 0 { // docker exits with 0 then
+	if len(info.ServerErrors) > 0 { // docker info exits with 0 even if it reports server errors
 		return nil, fmt.Errorf("%s info: %s", name, lastLine(info.ServerErrors[0]))
 	}
 
 	if e.podman = info.Host != nil; e.podman {
 		e.local, e.rootless = !info.Host.ServiceIsRemote, info.Host.Security.Rootless
 	} else {
-		host, _ := os.Hostname() // without it, the engine counts as remote
+		host, _ := os.Hostname() // if the hostname is unknown, the engine counts as remote
 		e.local = host != "" && info.Name == host
 		e.rootless, e.remapped = slices.Contains(info.SecurityOptions, "name=rootless"), slices.Contains(info.SecurityOptions, "name=userns")
 	}
@@ -167,8 +167,9 @@ func (im Image) Pulled() bool {
 	return slices.ContainsFunc(im.RepoDigests, func(d string) bool { return !strings.HasPrefix(d, "localhost/") })
 }
 
-// ImageOf returns the image that a service's container ran under a name. Without such a container it returns the image
-// that the engine has under that name now. built says that Compose chose the name, which differs between its releases.
+// ImageOf returns the image of a service's container, if that container was created from the image with the given name.
+// Without such a container, it returns the image that has that name now. If built is set, any container of the service
+// matches, because Compose's names for built images differ between its releases.
 func (e *Engine) ImageOf(ctx context.Context, p Project, service, name string, built bool) (im Image, found bool, err error) {
 	var list []Image
 	for _, c := range e.containersOf(p, service) {
@@ -181,7 +182,7 @@ func (e *Engine) ImageOf(ctx context.Context, p Project, service, name string, b
 		}
 		return list[0], true, nil
 	}
-	if e.queryJSON(ctx, &list, "image", "inspect", "--", name) != nil || len(list) == 0 { // it has no such image
+	if e.queryJSON(ctx, &list, "image", "inspect", "--", name) != nil || len(list) == 0 { // the engine has no image of that name
 		return im, false, ctx.Err()
 	}
 	return list[0], true, nil

@@ -40,7 +40,7 @@ func (e *Engine) Has(p Project) bool {
 func (c container) composeLabel(key string) string { return c.Config.Labels["com.docker.compose."+key] }
 
 func (c container) number() int {
-	n, _ := strconv.Atoi(c.composeLabel("container-number")) // other containers have none
+	n, _ := strconv.Atoi(c.composeLabel("container-number")) // 0 for a container that Compose did not create
 	return n
 }
 
@@ -103,9 +103,9 @@ func (e *Engine) Contents(p Project, app intent.App, dirs map[string]string) (fo
 	return found, unmatched
 }
 
-// addAnonymousVolumes adds a container's anonymous volumes to the parts of the app volumes that contain them, and returns
-// those that match none. A VOLUME of the image holds the data even if the Compose file mounts a directory above it, but
-// the app has only that outer volume.
+// addAnonymousVolumes adds each anonymous volume of a container to the content of the app volume whose path contains it, and
+// returns those that match no app volume. Under Docker, an image's VOLUME gets an anonymous volume even if the Compose file
+// mounts a directory above it. The app has only the outer volume, so the data must go there.
 func (e *Engine) addAnonymousVolumes(parts map[string]Content, app intent.App, c container) (unmatched []Part) {
 	for _, m := range slices.SortedFunc(slices.Values(c.Mounts), func(a, b mount) int { return strings.Compare(a.Destination, b.Destination) }) {
 		if !m.isAnonymous() {
@@ -120,7 +120,7 @@ func (e *Engine) addAnonymousVolumes(parts map[string]Content, app intent.App, c
 
 		v := app.Volumes[name]
 		switch part := (Part{Engine: e, Volume: m.Name, At: strings.TrimPrefix(at[len(v.Path):], "/")}); {
-		case at == v.Path && (v.From != "" || len(parts[name]) > 0): // another app brings it, or the file now mounts something else
+		case at == v.Path && (v.From != "" || len(parts[name]) > 0): // skip: another app owns this volume, or it already has other content
 		case name == "" || v.From != "" || v.Source != "" && len(parts[name]) == 0:
 			part.At = at
 			unmatched = append(unmatched, part)
@@ -168,7 +168,7 @@ func (p Part) isWritableThrough(e *Engine, m mount, ofProject bool) bool {
 }
 
 func realPath(p string) string {
-	p, _ = filepath.Abs(p) // without a working directory, copying the data fails later
+	p, _ = filepath.Abs(p) // Abs fails only without a working directory, and copying then fails later
 	if target, err := filepath.EvalSymlinks(p); err == nil {
 		return target
 	}

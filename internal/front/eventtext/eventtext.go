@@ -87,7 +87,7 @@ const Max = 600
 
 // Text is an event as a sentence, with the app and the hosts that it concerns.
 type Text struct {
-	Sentence string // one line without a full stop; it may hold control characters of users
+	Sentence string // one line without a full stop; may contain control characters from user input
 	App      string
 	Hosts    []string
 }
@@ -95,12 +95,12 @@ type Text struct {
 // Of describes an event in a sentence. An unknown kind of event, from a later release, is shown by its raw name.
 func Of(e events.Event) Text {
 	f, phrase := placeholderValues(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
-	if strings.HasPrefix(f["reason"], "its run ") { // the leader emits the end of a run, so ${here} would name the wrong host
+	if strings.HasPrefix(f["reason"], "its run ") { // the leader emits the end of a job's run, so ${here} would name the wrong host
 		phrase = "${it}"
 	}
 
 	text := fillPlaceholders(phrase, f)
-	// such a reason only repeats the phrase
+	// Append the event's reason or error, unless it begins with "stopped; " and so only repeats the phrase.
 	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") {
 		text += ": " + why
 	}
@@ -148,7 +148,7 @@ func placeholderValues(e events.Event) map[string]string {
 	_, f["it"], _ = strings.Cut(e.Subject, "/")
 	f["here"], f["type"], f["how"] = e.Host(), e.Kind(), "exited"
 	if data["out_of_memory"] == true {
-		f["how"] = "was killed" // the reason follows
+		f["how"] = "was killed" // the event's reason is appended later
 	} else if f["signal"] != "" {
 		f["how"] = "was killed by " + f["signal"]
 	} else if f["code"] != "" {

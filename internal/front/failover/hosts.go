@@ -28,7 +28,7 @@ func Worth(listed []api.Host, known []credentials.Host, via string) []credential
 	for _, h := range listed {
 		addr := h.MeshAddr
 		if i := slices.IndexFunc(known, func(k credentials.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 && h.Addr == "" {
-			addr = known[i].Addr // gossip forgets a host that is off
+			addr = known[i].Addr // keep the stored address, because gossip forgets a host that is off
 		} else if addr == "" { // a leader of an earlier release gives only the gossip address
 			addr = net.JoinHostPort(h.Addr, port)
 		}

@@ -50,8 +50,8 @@ type probeResult struct {
 	err       error
 }
 
-// raceHosts probes the hosts in parallel, with staggered starts. It returns the first that reaches the leader, or else the best
-// one with at least the fitness least, or nil. It closes all other connections.
+// raceHosts probes the hosts in parallel, with staggered starts. It returns the first host that reaches the leader, or else
+// the best one that has the given minimum fitness, or nil. It closes all other connections.
 func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitness) (winner *candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	var trying sync.WaitGroup
@@ -238,7 +238,7 @@ func noHostError(all []*candidate, hint string) error {
 	text := "connect agent " + strings.Join(failures, "; ")
 
 	switch {
-	case slices.ContainsFunc(all, func(c *candidate) bool { return isDenial(c.err) }): // the agent names the remedy
+	case slices.ContainsFunc(all, func(c *candidate) bool { return isDenial(c.err) }): // no hint is added, because the agent's error names the remedy
 		return api.Errorf(api.CodeDenied, "%s", text)
 	case !slices.ContainsFunc(all, func(c *candidate) bool { return !isCertificateFailure(c.err) }):
 		return api.Errorf(api.CodeDenied, "%s; %s", text, refusedHint)

@@ -13,7 +13,7 @@ import (
 // to another.
 func isHostSpecific(req *http.Request) bool {
 	switch req.URL.Path {
-	case "/v1/local/hosts", "/v1/local/freeze": // views of the whole mesh
+	case "/v1/local/hosts", "/v1/local/freeze": // these local routes describe the whole mesh, so any host can answer them
 		return false
 	case "/v1/init", "/v1/join", "/v1/leave":
 		return true

@@ -8,8 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// OrRoot sends each request with the operator's credentials. If the agent refuses because no token allows that request,
-// OrRoot sends it again through Root, to the local socket of a host. The refused request has had no effect.
+// OrRoot is a transport that falls back to root access. It sends each request with the operator's credentials. If the agent
+// answers that no operator token allows such a request, OrRoot sends it again through Root, to the local socket of a host.
+// That is safe, because the refused request had no effect.
 type OrRoot struct {
 	*Transport
 	Root http.RoundTripper
@@ -22,7 +23,7 @@ func (t OrRoot) RoundTrip(req *http.Request) (*http.Response, error) {
 		return resp, err
 	}
 
-	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody)) // after an error the 403 response is returned
+	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody)) // after a read error, the caller gets the 403 response
 	resp.Body.Close()
 	if !bytes.Contains(refusal, []byte(api.NoTokenAllows)) {
 		resp.Body = io.NopCloser(bytes.NewReader(refusal))

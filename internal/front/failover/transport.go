@@ -24,7 +24,7 @@ import (
 
 // Host is the name of a host and the address of its mesh port.
 type Host struct {
-	Name string // empty: not known
+	Name string // the host's name, or empty if it is not known
 	Addr string // HOST:PORT
 }
 
@@ -45,14 +45,14 @@ type Config struct {
 	// also gets the hosts of the mesh. It returns the hosts to use from then on.
 	Learn  func(addr string, listed []api.Host) []Host
 	List   bool
-	Notify func(text string) // gets a line when requests go to another host than expected
+	Notify func(text string) // receives a message for the user when requests go to an unexpected host
 }
 
 // timings holds the intervals and timeouts of a Transport.
 type timings struct {
 	stagger time.Duration // the delay between the starts of two dials
 	dial    time.Duration // the timeout of a dial with its handshake
-	grace   time.Duration // how long to wait for a host with a leader once one without has answered
+	grace   time.Duration // after a first host answers, how long to wait for one that reaches the leader
 	check   time.Duration // the interval and the timeout of health checks on a connection in use
 	ping    time.Duration // the idle time before a ping, and the timeout for its answer
 }
@@ -64,10 +64,10 @@ const maxTries = 4
 type Transport struct {
 	cfg             Config
 	timings         timings
-	hint            string        // the remedy if no host answers
+	hint            string        // advice that is added to the error if no host answers
 	firstHost       *Transport    // sends host-specific requests to the first host; nil if there is no other host
 	firstHostNotice sync.Once     // tells the user once which host answers host-specific requests
-	racing          chan struct{} // a semaphore that is held while hosts are raced
+	racing          chan struct{} // semaphore, held while raceHosts probes hosts for a new connection
 	changes         atomic.Int64
 
 	mu      sync.Mutex
@@ -86,7 +86,7 @@ type hostConn struct {
 	// Transport.mu guards the following fields.
 
 	users   int  // requests in progress
-	uploads int  // those of them that stream a body
+	uploads int  // requests in progress that stream a body
 	used    bool // whether a request was sent since the last health check
 }
 
@@ -112,8 +112,8 @@ func newWithTimings(cfg Config, p timings) *Transport {
 	return t
 }
 
-// Changes returns how many connections were abandoned so far. If it rose during a failed call, that call may succeed at
-// the next host.
+// Changes returns how many connections the transport has abandoned so far. If the count rose during a failed call, a retry
+// may succeed at another host.
 func (t *Transport) Changes() int64 { return t.changes.Load() }
 
 // RoundTrip sends a request. An *api.Error states the request's outcome. After any other error, a write may have been
@@ -136,10 +136,10 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		canRetry := try < maxTries && !streamsBody(req)
 		resp, sent, err := t.sendOnce(l, req)
 		switch {
-		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.tryFailover(ctx, l) && canRetry: // nothing was changed
+		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.tryFailover(ctx, l) && canRetry: // a 503 means that the request had no effect, so a retry is safe
 			resp.Body.Close()
 			continue
-		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && canRetry && isRepeatable(req) && !Harmless(req): // as from a leader that shuts down
+		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && canRetry && isRepeatable(req) && !Harmless(req): // a 504 leaves the outcome unknown, for example when the leader shuts down
 			doubt = readAPIError(resp)
 			continue
 		case err == nil && resp.StatusCode >= 300 && doubt != nil: // the earlier attempt may have caused this refusal
@@ -202,11 +202,11 @@ func (t *Transport) sendOnce(l *hostConn, req *http.Request) (resp *http.Respons
 	if streamsBody(req) {
 		uploads = 1
 	}
-	t.adjustCounts(l, 0, uploads)
+	t.adjustConnUsage(l, 0, uploads)
 	b := &responseBody{caller: req.Context(), done: sync.OnceFunc(func() {
 		stopAutoCancel()
 		cancel()
-		t.adjustCounts(l, -1, -uploads)
+		t.adjustConnUsage(l, -1, -uploads)
 	})}
 
 	out := req.Clone(ctx)
@@ -266,7 +266,7 @@ func (b *responseBody) explainCancel(err error) error {
 // acquireConn returns the current connection, or races the hosts for a new one. It counts the caller as a user of that
 // connection.
 func (t *Transport) acquireConn(ctx context.Context) (*hostConn, error) {
-	if l := t.useCurrent(); l != nil {
+	if l := t.acquireCurrentConn(); l != nil {
 		return l, nil
 	}
 
@@ -276,7 +276,7 @@ func (t *Transport) acquireConn(ctx context.Context) (*hostConn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if l := t.useCurrent(); l != nil {
+	if l := t.acquireCurrentConn(); l != nil {
 		return l, nil
 	}
 
@@ -284,14 +284,14 @@ func (t *Transport) acquireConn(ctx context.Context) (*hostConn, error) {
 	winner := t.raceHosts(ctx, all, fitnessConnected)
 	switch {
 	case winner != nil:
-		return t.adoptWinner(winner, all[0].Host, all[0].failureText(), 1), nil
+		return t.switchToCandidate(winner, all[0].Host, all[0].failureText(), 1), nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
 	return nil, noHostError(all, t.hint)
 }
 
-func (t *Transport) useCurrent() *hostConn {
+func (t *Transport) acquireCurrentConn() *hostConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.current
@@ -302,9 +302,9 @@ func (t *Transport) useCurrent() *hostConn {
 	return l
 }
 
-// adjustCounts adds to the counts of a connection's users and uploads, and closes the connection if it is abandoned and
+// adjustConnUsage adds to the counts of a connection's users and uploads, and closes the connection if it is abandoned and
 // idle.
-func (t *Transport) adjustCounts(l *hostConn, users, uploads int) {
+func (t *Transport) adjustConnUsage(l *hostConn, users, uploads int) {
 	t.mu.Lock()
 	l.users, l.uploads = l.users+users, l.uploads+uploads
 	idle := l.users == 0 && l.abandoned.Err() != nil
@@ -314,8 +314,8 @@ func (t *Transport) adjustCounts(l *hostConn, users, uploads int) {
 	}
 }
 
-// candidates returns the hosts in the order in which to try them, the last used one first. It leaves out the address
-// without.
+// candidates returns the hosts in the order in which to try them, the last used one first. It leaves out the host with the
+// given address.
 func (t *Transport) candidates(without string) (all []*candidate) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -331,9 +331,9 @@ func (t *Transport) candidates(without string) (all []*candidate) {
 	return all
 }
 
-// adoptWinner makes the winner of a race the current connection. If that is not the expected host, it tells the user, with
-// why as the reason.
-func (t *Transport) adoptWinner(c *candidate, expected Host, why string, users int) *hostConn {
+// switchToCandidate makes the connection that raceHosts chose the current one. If its host is not the expected one, it notifies
+// the user, and gives the argument why as the reason.
+func (t *Transport) switchToCandidate(c *candidate, expected Host, why string, users int) *hostConn {
 	l := &hostConn{Host: c.Host, conn: c.conn, users: users, used: true}
 	l.abandoned, l.markAbandoned = context.WithCancel(context.Background())
 	if c.Addr != expected.Addr {
@@ -374,7 +374,7 @@ func (t *Transport) abandon(l *hostConn) {
 	}
 	l.markAbandoned()
 	t.mu.Unlock()
-	t.adjustCounts(l, 0, 0)
+	t.adjustConnUsage(l, 0, 0)
 }
 
 // tryFailover abandons a connection if another host reaches a leader. It reports whether the connection is abandoned.
@@ -390,7 +390,7 @@ func (t *Transport) tryFailover(ctx context.Context, l *hostConn) bool {
 	}
 	winner := t.raceHosts(ctx, t.candidates(l.Addr), fitnessReachesLeader)
 	if winner != nil {
-		t.adoptWinner(winner, l.Host, "it does not answer, or reaches no leader", 0)
+		t.switchToCandidate(winner, l.Host, "it does not answer, or reaches no leader", 0)
 	}
 	return winner != nil
 }
@@ -400,7 +400,7 @@ func (t *Transport) tryFailover(ctx context.Context, l *hostConn) bool {
 func (t *Transport) monitorConn(l *hostConn) {
 	for sleep.For(l.abandoned, t.timings.check) && l.conn.Err() == nil {
 		t.mu.Lock()
-		due := (l.used || l.users > 0) && l.uploads == 0 // on a slow line a check would wait behind the upload
+		due := (l.used || l.users > 0) && l.uploads == 0 // skip the check during an upload, which would delay it on a slow link
 		l.used = false
 		t.mu.Unlock()
 		if !due {

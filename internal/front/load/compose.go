@@ -91,7 +91,7 @@ func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 		in.Files = append(in.Files, filepath.Base(override))
 	}
 
-	in.Dir, _ = filepath.Abs(string(src.dir)) // without it, the project gets a default name
+	in.Dir, _ = filepath.Abs(string(src.dir)) // if Abs fails, the project gets a default name
 	for _, name := range o.Files {
 		in.Files = append(in.Files, relativeTo(in.Dir, name))
 	}
@@ -134,7 +134,7 @@ func relativeTo(dir, path string) string {
 // convert converts the Compose project into apps, reading the local files that it refers to.
 func (s *composeSource) convert(o compose.Options) (compose.Result, error) {
 	project := s.model
-	if in := s.input; o.Earlier && in.Name != s.name { // in earlier releases the set did not name the project, nor its images
+	if in := s.input; o.Earlier && in.Name != s.name { // earlier releases did not use --set as the name of the project or of its images
 		in.Name = s.name
 		if earlier, err := model.Load(in); err == nil {
 			project = earlier
@@ -153,13 +153,13 @@ func (s *composeSource) convert(o compose.Options) (compose.Result, error) {
 // withLocalFiles returns o with access to the project's directory.
 func (s *composeSource) withLocalFiles(o compose.Options) compose.Options {
 	o.Dir, o.ReadFile, o.Examine = s.input.Dir, s.dir.readFile, s.dir.examine
-	o.Home, _ = os.UserHomeDir() // without it, a path that begins with ~ is not found
+	o.Home, _ = os.UserHomeDir() // if the home directory is unknown, paths that begin with ~ are not found
 	return o
 }
 
-// earlierApps returns the project's apps as earlier releases would have converted them. If that conversion fails, it
+// legacyConvertedApps returns the project's apps as earlier releases would have converted them. If that conversion fails, it
 // returns apps with only their names and images.
-func (s *composeSource) earlierApps() (apps []intent.App) {
+func (s *composeSource) legacyConvertedApps() (apps []intent.App) {
 	if result, err := s.convert(compose.Options{Set: s.set, Earlier: true, Direct: true}); err == nil {
 		return result.Intents.Apps
 	}

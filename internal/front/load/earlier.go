@@ -30,8 +30,9 @@ const (
 	diffImage // the image is another program
 )
 
-// matchProject decides whether the apps that an earlier release deployed belong to a project, which is given in that
-// release's form. A wrong sameProject would run one project on the data of another, so any doubt gives undecided.
+// matchProject decides whether the apps that an earlier release deployed belong to a Compose project. project holds the
+// project's apps as that release would convert them. A false match would run one project on the data of another, so in doubt
+// the result is undecided.
 func matchProject(project, present []intent.App) projectMatch {
 	var count [diffImage + 1]int
 	var keptData, editedData, otherData bool // which differences were seen among apps with volumes
@@ -40,7 +41,7 @@ func matchProject(project, present []intent.App) projectMatch {
 		if i < 0 {
 			continue
 		}
-		e := rateDifference(present[i], a)
+		e := classifyAppDifference(present[i], a)
 		if count[e]++; len(present[i].Volumes) > 0 {
 			keptData, editedData, otherData = keptData || e == diffNone, editedData || e == diffSmall, otherData || e == diffLarge
 		}
@@ -48,14 +49,14 @@ func matchProject(project, present []intent.App) projectMatch {
 
 	matched := count[diffNone] + count[diffSmall] + count[diffLarge]
 	added := len(project) - matched - count[diffImage]
-	linked, missing := countMissingApps(project, present)
+	linked, missing := countAppsOutsideProject(project, present)
 	switch {
 	case matched == 0:
 		return otherProject
 	case !keptData && (2*matched < len(project) || count[diffImage] >= matched):
 		return otherProject
 	case count[diffNone] == 0 && added > 0 && linked > 0:
-		return otherProject // both have an app of their own around a service of the same name
+		return otherProject // two different projects that each have a service of the same name, such as db
 	case 2*matched < len(project), count[diffImage] > 0, otherData, editedData && count[diffNone] == 0:
 		return undecided
 	case count[diffLarge] > count[diffNone]+count[diffSmall]:
@@ -66,9 +67,9 @@ func matchProject(project, present []intent.App) projectMatch {
 	return sameProject
 }
 
-// countMissingApps counts the deployed apps that have an image and are not in the project (all), and those of them that
-// depend on an app of the project or the reverse (linked).
-func countMissingApps(project, present []intent.App) (linked, all int) {
+// countAppsOutsideProject counts the deployed apps that run an image and are not in the project. all is their total. linked counts
+// those that depend on an app of the project, or that such an app depends on.
+func countAppsOutsideProject(project, present []intent.App) (linked, all int) {
 	inProject := func(name string) bool {
 		return slices.ContainsFunc(project, func(a intent.App) bool { return a.Name == name })
 	}
@@ -99,9 +100,9 @@ func dependenciesOf(a intent.App) []string {
 	return names
 }
 
-// rateDifference rates how much the next declaration of an app differs from the present one. The present one also has the
-// volumes that its image declares.
-func rateDifference(present, next intent.App) appDifference {
+// classifyAppDifference rates how much an app's new declaration (next) differs from the deployed app (present). Unlike the
+// declaration, the deployed app includes the volumes that its image declares.
+func classifyAppDifference(present, next intent.App) appDifference {
 	was, is := imageRepository(present.Run.Image), imageRepository(next.Run.Image)
 	if was == "" || was[strings.LastIndex(was, "/")+1:] != is[strings.LastIndex(is, "/")+1:] {
 		return diffImage
@@ -124,7 +125,7 @@ func rateDifference(present, next intent.App) appDifference {
 		switch after, has := next.Run.Env[name]; {
 		case had && has && before == after:
 			agree++
-		case len(present.Volumes) > 0 && identifiesData(name):
+		case len(present.Volumes) > 0 && looksLikeDatabaseVariable(name):
 			return diffLarge
 		case had:
 			changed++
@@ -149,9 +150,9 @@ func rateDifference(present, next intent.App) appDifference {
 	return diffLarge
 }
 
-// identifiesData reports whether the name of an environment variable suggests a database name, user or password. Such a
+// looksLikeDatabaseVariable reports whether the name of an environment variable suggests a database name, user or password. Such a
 // value tends to differ between two installations of a program, and to stay the same in one.
-func identifiesData(variable string) bool {
+func looksLikeDatabaseVariable(variable string) bool {
 	return slices.ContainsFunc(strings.Split(strings.ToUpper(variable), "_"), func(word string) bool {
 		return slices.Contains([]string{"DB", "DATABASE", "USER", "USERNAME", "NAME", "KEY", "SECRET"}, word) || strings.Contains(word, "PASS")
 	})

@@ -76,13 +76,13 @@ func TestMatchProjectOfAnEarlierRelease(t *testing.T) {
 // apps of another project.
 func TestChooseFormForAnEarlierMesh(t *testing.T) {
 	shop, wiki := apps("db postgres +data"), apps("db mariadb +data")
-	if p, err := chooseForm("shop", "", shop, map[string][]intent.App{"": shop}, true); err != nil || !p.earlier || len(p.adopted) != 1 {
+	if p, err := chooseLegacyOrCurrentForm("shop", "", shop, map[string][]intent.App{"": shop}, true); err != nil || !p.earlier || len(p.adopted) != 1 {
 		t.Errorf("the same project: %+v, %v", p, err)
 	}
-	if p, err := chooseForm("wiki", "", wiki, map[string][]intent.App{"": shop}, true); err == nil || !strings.Contains(err.Error(), "upgrade") {
+	if p, err := chooseLegacyOrCurrentForm("wiki", "", wiki, map[string][]intent.App{"": shop}, true); err == nil || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("another project: %+v, %v", p, err)
 	}
-	if p, err := chooseForm("wiki", "", wiki, nil, true); err != nil || !p.earlier || p.note == "" {
+	if p, err := chooseLegacyOrCurrentForm("wiki", "", wiki, nil, true); err != nil || !p.earlier || p.note == "" {
 		t.Errorf("a new project: %+v, %v", p, err)
 	}
 }

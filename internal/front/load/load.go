@@ -23,20 +23,20 @@ import (
 
 // Loader reads intents from files, directories or standard input.
 type Loader struct {
-	Stdin     io.Reader                   // the content of the path "-"
+	Stdin     io.Reader                   // standard input, which is read if the path is "-"
 	LookupEnv func(string) (string, bool) // looks up the variables of Compose files
 	Note      func(string)                // gets a line for each part of a Compose file that is left out
 	Vars      map[string]string           // the values of --var
 
-	Set     string // the set of the intents; empty: none, or the name of a Compose project
-	Take    bool   // a Compose project may replace apps that are not its own
+	Set     string // the set to apply the intents to; if empty, none, or a Compose project's name
+	Take    bool   // lets a Compose project replace apps that are outside of its set (--take)
 	Project ProjectOptions
 	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
 	// the project counts as new.
 	Mesh func(context.Context) (*Mesh, error)
 }
 
-// Intents is Read for a caller that needs only the intents.
+// Intents reads the declarations in path like Loader.Read, but returns only the intents.
 func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error) {
 	in, _, err := l.Read(ctx, path)
 	return in, err

@@ -14,13 +14,13 @@ import (
 // ClockWarnings returns a line for each place where the main package of a Go program reads the
 // clock. The leader does not see such a read, and so does not run the program as time passes.
 func (p *Program) ClockWarnings() (lines []string) {
-	entries, _ := os.ReadDir(p.path) // an executable has no source
+	entries, _ := os.ReadDir(p.path) // fails if the path is an executable, which has no source to scan
 	for _, e := range entries {
 		if !isGoFile(e) {
 			continue
 		}
 		path := filepath.Join(p.path, e.Name())
-		code, _ := os.ReadFile(path) // the compiler reports this error, and those of the scanner
+		code, _ := os.ReadFile(path) // read errors and syntax errors are left for the compiler to report
 		var s scanner.Scanner
 		s.Init(bytes.NewReader(code)).Error = func(*scanner.Scanner, string) {}
 		for pkg, dot := "", ""; s.Scan() != scanner.EOF; pkg, dot = dot, s.TokenText() {

@@ -17,17 +17,17 @@ import (
 
 // ProjectOptions say how a Compose project is read. Most are options of docker compose.
 type ProjectOptions struct {
-	// Files are merged into the first file, in this order. Explicit is set if the first file was named with -f. Either
-	// keeps the default override file from being read.
+	// Files are further Compose files, which are merged into the first one in this order. Explicit is set if the first file
+	// was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
-	Name     string // default: the set, or else as Compose chooses it
+	Name     string // project name; default: the name of the set, or else the one that Compose chooses
 	Profiles []string
 	EnvFiles []string
 	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
 	CopyData bool     // new volumes get the files of local data directories, and of Docker or podman volumes
 	Form     Form
-	// Prune says that the apply removes the services that the files no longer have. Their named volumes
+	// Prune says that the apply deletes the apps of services that were removed from the Compose files. Their named volumes
 	// can then pass to other services.
 	Prune bool
 	// AllMounts emits a note on how each mount is converted. By default only new and changed mounts get one.
@@ -39,7 +39,7 @@ type Form string
 
 // The values of Form. By default the apps are compared with the project, and it is an error if the result is unclear.
 const (
-	FormEarlier Form = "earlier" // the apps belong to the project, and keep the earlier release's form
+	FormEarlier Form = "earlier" // the deployed apps belong to the project, and keep the legacy conversion
 	FormNew     Form = "new"     // the apps do not belong to the project
 	FormConvert Form = "convert" // the apps belong to the project, and are converted to the current form
 )
@@ -70,7 +70,7 @@ type Mesh struct {
 	Earlier    bool              // a voter runs an earlier release that has no projects
 	NoNetworks bool              // no host can give a copy its own network
 
-	Dev, BelowLineage bool // see compose.Options
+	Dev, BelowLineage bool // it is a development mesh; an older voter lacks some fields (see compose.Options)
 }
 
 // Add records an app of the mesh.
@@ -82,13 +82,13 @@ func (m *Mesh) Add(set string, spec intent.App) {
 type Project struct {
 	Set     string
 	Secrets map[string][]byte
-	Data    []compose.Data // Source is relative to the working directory
-	// Name and Named are Docker's names for the project and its volumes. Both are empty if the project keeps an earlier
-	// release's form.
+	Data    []compose.Data // local directories to copy into volumes, relative to the working directory
+	// Name is Docker's name for the project, and Named lists Docker's names for its volumes. Both are empty if the project
+	// uses the legacy conversion of earlier releases.
 	Name  string
 	Named []compose.NamedVolume
-	// Inactive and Dropped list the apps of Set that the intents lack: Inactive if only their profile is off, and else
-	// Dropped.
+	// Inactive and Dropped list the deployed apps of the set that the new intents lack. An app is in Inactive if its
+	// service's profile is off, and otherwise in Dropped.
 	Inactive, Dropped []string
 	// Stays counts the apps of the intents that are already deployed, and Added counts the new ones.
 	Stays, Added int
@@ -97,7 +97,7 @@ type Project struct {
 // conversionPlan says how a Compose project is converted for a mesh: in which form, and with which existing apps.
 type conversionPlan struct {
 	earlier bool
-	adopted []string // apps that the project takes as its own
+	adopted []string // deployed apps without a set that the project takes over
 	note    string
 }
 
@@ -143,7 +143,7 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 		l.Note("no host of the mesh can give a copy a network of its own (ganglion services), so two projects cannot use the same port on one host")
 	}
 
-	if err := l.keepUnsetSecrets(src, o); err != nil {
+	if err := l.keepSecretsOfUnsetVars(src, o); err != nil {
 		return intent.Intents{}, nil, api.Invalid(err)
 	}
 	result, err := src.convert(o)
@@ -161,9 +161,9 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 	return result.Intents, project, err
 }
 
-// keepUnsetSecrets reloads the project if some unset variables correspond to secrets that the mesh has, so that the apps
+// keepSecretsOfUnsetVars reloads the project if some unset variables correspond to secrets that the mesh has, so that the apps
 // keep those values.
-func (l Loader) keepUnsetSecrets(src *composeSource, o compose.Options) (err error) {
+func (l Loader) keepSecretsOfUnsetVars(src *composeSource, o compose.Options) (err error) {
 	kept := compose.KeptVariables(src.model, src.withLocalFiles(o))
 	if len(kept) == 0 || o.Earlier {
 		return nil
@@ -187,7 +187,7 @@ func (l Loader) keepUnsetSecrets(src *composeSource, o compose.Options) (err err
 }
 
 // compareWithMesh builds the Project for a conversion result by comparing its apps with those of the mesh. It refuses to
-// replace an app of another set without Take.
+// replace an app of another set unless Loader.Take is set.
 func (l Loader) compareWithMesh(src *composeSource, o compose.Options, result compose.Result) (*Project, error) {
 	p := &Project{Set: src.set, Secrets: result.Secrets}
 	if !o.Earlier {
@@ -250,14 +250,15 @@ func (l Loader) planConversion(src *composeSource, mesh *Mesh) (conversionPlan, 
 
 	var apps []intent.App
 	if len(plain) > 0 {
-		apps = src.earlierApps()
+		apps = src.legacyConvertedApps()
 	}
-	return chooseForm(src.set, form, apps, plain, mesh.Earlier)
+	return chooseLegacyOrCurrentForm(src.set, form, apps, plain, mesh.Earlier)
 }
 
-// chooseForm decides the form of a project that is not yet deployed in the current form. apps are its apps as earlier
-// releases would convert them. plain holds the apps of the mesh that such a release may have deployed, by set.
-func chooseForm(set string, form Form, apps []intent.App, plain map[string][]intent.App, earlierMesh bool) (conversionPlan, error) {
+// chooseLegacyOrCurrentForm chooses between the current and the legacy conversion for a project that is not yet deployed with the current
+// one. apps are the project's apps under the legacy conversion. plain holds, by set, the deployed apps without a service
+// name, which an earlier release may have created.
+func chooseLegacyOrCurrentForm(set string, form Form, apps []intent.App, plain map[string][]intent.App, earlierMesh bool) (conversionPlan, error) {
 	overlap := func(set string) (names []string) {
 		for _, a := range apps {
 			if hasApp(plain[set], a.Name) {
@@ -305,7 +306,7 @@ func chooseForm(set string, form Form, apps []intent.App, plain map[string][]int
 		return conversionPlan{earlier: true, note: earlierMeshNote}, nil
 	}
 
-	for _, other := range slices.Sorted(maps.Keys(plain)) { // an earlier apply may have had --set
+	for _, other := range slices.Sorted(maps.Keys(plain)) { // an earlier apply may have put the project's apps into another set, with --set
 		if other != "" && matchProject(apps, plain[other]) == sameProject {
 			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.AsTyped(other), limitedNameList(overlap(other)))
 		}

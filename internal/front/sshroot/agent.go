@@ -59,7 +59,7 @@ func (d *dialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 
 	var faults []string
 	dests := slices.SortedStableFunc(slices.Values(d.dests()), func(a, b string) int {
-		return cmp.Or(d.failures[a]-d.failures[b], sudoRank(a)-sudoRank(b))
+		return cmp.Or(d.failures[a]-d.failures[b], rootFirstSortKey(a)-rootFirstSortKey(b))
 	})
 	for _, dest := range dests {
 		conn, err := d.openRelay(ctx, dest)
@@ -69,7 +69,7 @@ func (d *dialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 			return conn, nil
 		case err == nil:
 			return conn, nil
-		case errors.Is(err, context.Canceled): // also at the prompt of sudo
+		case errors.Is(err, context.Canceled): // includes the user canceling sudo's password prompt
 			return nil, api.Errorf(api.CodeDenied, "connect agent at %s: %v", dest, err)
 		}
 		d.failures[dest]++
@@ -78,8 +78,9 @@ func (d *dialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return nil, api.Errorf(api.CodeInternal, "connect agent at %s", cmp.Or(strings.Join(faults, "; "), "a host: no destination of ssh is known; name one with --ssh"))
 }
 
-// sudoRank puts destinations that log in as root before the others, at which sudo may ask for a password.
-func sudoRank(dest string) int {
+// rootFirstSortKey returns a sort key: 0 for a destination that logs in as root, and 1 for any other, where sudo may ask for a
+// password.
+func rootFirstSortKey(dest string) int {
 	if strings.HasPrefix(strings.TrimPrefix(dest, "ssh://"), "root@") {
 		return 0
 	}
@@ -113,7 +114,7 @@ func (d *dialer) openRelay(ctx context.Context, dest string) (net.Conn, error) {
 
 // askVersion requests the agent's version on a raw connection, and leaves the connection ready for the next request.
 func askVersion(conn net.Conn) (v api.Version, err error) {
-	_ = conn.SetDeadline(time.Now().Add(firstAnswerTimeout)) // errors of the connection show at the read
+	_ = conn.SetDeadline(time.Now().Add(firstAnswerTimeout)) // if the connection is broken, the read below fails too
 	_, _ = io.WriteString(conn, "GET /v1/version HTTP/1.1\r\nHost: agent\r\n\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {

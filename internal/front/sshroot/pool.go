@@ -1,8 +1,8 @@
 // Package sshroot runs scripts as root on other machines, through the user's own ssh and sudo, and
 // reaches their agents that way.
 //
-// The remote command line is a constant. A script and its arguments travel on standard input, so no
-// login shell reads them and no list of processes shows them. Nothing is forwarded.
+// The remote command line is a constant. A script and its arguments are sent on standard input, so no login shell parses
+// them and ps does not show them. Agent, X11 and port forwarding are turned off.
 package sshroot
 
 import (
@@ -23,14 +23,14 @@ import (
 // Pool keeps one authenticated connection to each destination until Close. It is safe for
 // concurrent use.
 type Pool struct {
-	// Ask asks the user for a password. Nil: there is no terminal.
+	// Ask prompts the user for a password. It is nil if there is no terminal.
 	Ask func(ctx context.Context, prompt string) (string, error)
 	// Notify receives ssh's output while a login is slow, and a message when another host is tried.
 	Notify func(text string)
 
 	mu    sync.Mutex
 	dir   string   // the directory of the control sockets
-	dests []string // the index of a destination is the name of its socket
+	dests []string // destinations used so far; each one's index names its control socket
 
 	loginMu        sync.Mutex        // one login at a time may use the terminal; guards the passwords
 	passwords      map[string]string // the sudo passwords, by destination
@@ -49,8 +49,9 @@ func CheckDestination(dest string) error {
 	return nil
 }
 
-// sshCommand returns the ssh command that runs remoteCommand at dest. It overrides the options of a user's configuration
-// that would disturb the streams. ControlPersist ends a connection that Close has missed.
+// sshCommand returns the ssh command that runs remoteCommand at dest. It overrides the options in the user's ssh
+// configuration that would interfere with stdin and stdout. If Close is never called, the ControlPersist timeout ends the
+// connection.
 func (p *Pool) sshCommand(ctx context.Context, dest string) (*exec.Cmd, error) {
 	if err := CheckDestination(dest); err != nil {
 		return nil, err
@@ -59,7 +60,7 @@ func (p *Pool) sshCommand(ctx context.Context, dest string) (*exec.Cmd, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.dir == "" {
-		dir, err := os.MkdirTemp("/tmp", "ganglion-ssh-") // TMPDIR may be too long for a socket
+		dir, err := os.MkdirTemp("/tmp", "ganglion-ssh-") // a path below TMPDIR may exceed the length limit of a socket address
 		if err != nil {
 			return nil, err
 		}
@@ -71,7 +72,7 @@ func (p *Pool) sshCommand(ctx context.Context, dest string) (*exec.Cmd, error) {
 	}
 	cmd := exec.CommandContext(ctx, "ssh", "-T", "-a", "-x", "-S", p.controlSocket(dest), "-o", "ControlMaster=auto", "-o", "ControlPersist=15m",
 		"-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=5", "--", dest, remoteCommand)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // ssh then restores the terminal
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // SIGTERM lets ssh restore the terminal before it exits
 	cmd.WaitDelay = time.Second
 	return cmd, nil
 }
@@ -87,7 +88,7 @@ func (p *Pool) Close() {
 	for _, dest := range p.dests {
 		_ = exec.Command("ssh", "-F", os.DevNull, "-S", p.controlSocket(dest), "-O", "exit", "--", dest).Run() // fails if the connection has ended
 	}
-	_ = os.RemoveAll(p.dir) // it holds only sockets
+	_ = os.RemoveAll(p.dir) // best effort: the directory holds only control sockets
 	p.dir, p.dests = "", nil
 }
 

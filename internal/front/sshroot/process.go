@@ -38,11 +38,11 @@ const (
 // Script is a program for sh.
 type Script struct {
 	Text string
-	Args []string // $1 and so on
-	// Stdin may be nil. Run does not wait for a read of it to return.
+	Args []string // the script's positional parameters: $1, $2, …
+	// Stdin is the script's standard input, and may be nil. Run may return while a read from Stdin is still blocked.
 	Stdin  io.Reader
-	Stdout io.Writer // nil: dropped
-	Stderr io.Writer // nil: the last lines go into the error
+	Stdout io.Writer // the script's standard output; discarded if nil
+	Stderr io.Writer // the script's standard error; if nil, its last lines go into the error
 }
 
 // encode returns the script and its arguments as the single line that remoteCommand reads.
@@ -57,7 +57,7 @@ func (s Script) encode() string {
 // ExitError reports that a script ran and exited with a code other than 0.
 type ExitError struct {
 	Code int
-	Said string // the end of its standard error, as one line
+	Said string // the last lines of the script's standard error, joined into one
 }
 
 func (e *ExitError) Error() string { return cmp.Or(e.Said, fmt.Sprint("exit status ", e.Code)) }
@@ -72,7 +72,7 @@ func (p *Pool) Run(ctx context.Context, dest string, s Script) error {
 	defer proc.Close()
 	defer context.AfterFunc(ctx, func() { proc.Close() })()
 
-	go func() { // errors show in the script's exit code
+	go func() { // feed stdin; a failure to do so shows in the script's exit code
 		if s.Stdin != nil {
 			_, _ = io.Copy(proc, s.Stdin)
 		}
@@ -90,7 +90,7 @@ type sshProcess struct {
 	stop   context.CancelFunc
 	stderr *stderrWatcher
 	ended  chan struct{}
-	code   int // set when ended is closed
+	code   int // exit code of ssh; valid once the channel ended is closed
 }
 
 // startScript starts ssh, becomes root and sends the script. ctx limits only these steps, not the script's run.
@@ -120,7 +120,7 @@ func (p *Pool) startScript(ctx context.Context, dest string, s Script) (*sshProc
 }
 
 func (proc *sshProcess) launch(cmd *exec.Cmd) error {
-	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC
+	syscall.ForkLock.RLock() // block forks until close-on-exec is set: macOS has no SOCK_CLOEXEC
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
 		syscall.CloseOnExec(pair[0])
@@ -157,8 +157,8 @@ func (proc *sshProcess) launch(cmd *exec.Cmd) error {
 // prompting the user.
 func (p *Pool) becomeRoot(ctx context.Context, dest string, proc *sshProcess) error {
 	ready := make(chan bool, 1)
-	var printed string // what the login wrote to stdout instead of readyMark; set before ready receives
-	go func() {        // ends with the connection
+	var printed string // stdout of a login that never printed readyMark; valid after a receive from ready
+	go func() {        // this goroutine exits at the latest when the connection closes
 		var found bool
 		printed, found = skipPast(proc, readyMark+"\n")
 		ready <- found
@@ -178,7 +178,7 @@ func (p *Pool) becomeRoot(ctx context.Context, dest string, proc *sshProcess) er
 			if err != nil {
 				return err
 			}
-			_, _ = io.WriteString(proc, password+"\n") // a broken connection ends skipPast
+			_, _ = io.WriteString(proc, password+"\n") // if the connection is broken, skipPast fails and reports it
 		case ok := <-ready:
 			if ok {
 				return nil
@@ -186,15 +186,16 @@ func (p *Pool) becomeRoot(ctx context.Context, dest string, proc *sshProcess) er
 			if <-proc.ended; proc.code == exitSSHFailed {
 				return fmt.Errorf("%s; see that ssh %s works", proc.stderr.lastLines(1), dest)
 			}
-			return loginRefusal(dest, lastLines(printed, 1), proc.stderr.lastLines(1))
+			return becomeRootError(dest, lastLines(printed, 1), proc.stderr.lastLines(1))
 		}
 	}
 }
 
-// loginRefusal explains a login that ended before it became root, from the last lines of its stdout and stderr.
-func loginRefusal(dest, stdout, stderr string) error {
-	// Cloud images give root's key a forced command, which names the right user on stdout.
-	if sudoRank(dest) == 0 && stdout != "" {
+// becomeRootError returns the error for a login that ended before it became root. stdout and stderr are the last lines that the
+// login printed.
+func becomeRootError(dest, stdout, stderr string) error {
+	// On cloud images, logging in as root only runs a forced command, which prints the user to log in as.
+	if rootFirstSortKey(dest) == 0 && stdout != "" {
 		return fmt.Errorf("become root: the host runs no commands for root, and says: %s; log in as a user who may run sh with sudo", stdout)
 	}
 	return fmt.Errorf("become root: %s; log in as root, or as a user who may run sh with sudo", cmp.Or(stderr, stdout, "the login runs no commands"))
@@ -222,8 +223,8 @@ func (p *Pool) sudoPassword(ctx context.Context, dest string, nth int) (password
 	return password, err
 }
 
-// skipPast discards input up to the end of mark. If the input ends without mark, it returns the end of that input. It
-// cannot read too much, because nothing follows the mark before the script is sent.
+// skipPast reads and discards input until it has seen mark. If the input ends first, it returns the last bytes read. It
+// never consumes the script's output, because the remote side prints nothing after the mark until the script is sent.
 func skipPast(r io.Reader, mark string) (tail string, found bool) {
 	var seen []byte
 	for buf := make([]byte, 4096); !bytes.Contains(seen, []byte(mark)); {

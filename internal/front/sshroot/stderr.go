@@ -19,7 +19,7 @@ type stderrWatcher struct {
 	scriptErr io.Writer     // receives the script's own stderr; may be nil
 
 	mu    sync.Mutex
-	tail  string // the output since the last mark
+	tail  string // the latest output, since the last readyMark or promptMark
 	ready bool
 }
 

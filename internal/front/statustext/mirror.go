@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Progress describes how many bytes of some work are done.
+// Progress formats the progress of a transfer as "DONE of TOTAL", with both as data sizes.
 func Progress(done, total int64) string {
 	return topology.DataSize(done) + " of " + topology.DataSize(max(done, total))
 }
@@ -32,7 +32,7 @@ func Mirror(m topology.MirrorStatus, now time.Time) string {
 // Backup describes the last backup of a copy, as in "in offsite, 2 hours ago".
 func Backup(b topology.BackupStatus, now time.Time) string {
 	text := "none in " + b.Target + " yet"
-	if b.Host != "" { // an earlier holder may have made some
+	if b.Host != "" { // name the host, because another host may have made backups before it
 		text = "none by " + b.Host + " in " + b.Target + " yet"
 	}
 	if !b.Taken.IsZero() {

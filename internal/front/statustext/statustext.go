@@ -17,7 +17,7 @@ import (
 func NotSteady(st topology.AppStatus) string {
 	parts := []string{fmt.Sprintf("%s is %s, %d of %d ready", st.App, st.State, st.Ready, st.Want)}
 	if st.State == topology.AppRolling && st.Why != "" {
-		return parts[0] + ": " + textfile.OneLine(st.Why) + unreadyNewCopy(st)
+		return parts[0] + ": " + textfile.OneLine(st.Why) + unreadyNewCopySuffix(st)
 	}
 	for _, cp := range st.Copies {
 		if !cp.Ready && !cp.Done || cp.Version != st.Version {
@@ -31,9 +31,9 @@ func NotSteady(st topology.AppStatus) string {
 	return strings.Join(parts, ": ")
 }
 
-// unreadyNewCopy returns a suffix with the reason why a running copy of the declared version is
+// unreadyNewCopySuffix returns a suffix with the reason why a running copy of the declared version is
 // not ready, or "".
-func unreadyNewCopy(st topology.AppStatus) string {
+func unreadyNewCopySuffix(st topology.AppStatus) string {
 	for _, cp := range st.Copies {
 		if cp.Version == st.Version && cp.State == topology.CopyRunning && !cp.Ready && cp.Why != "" {
 			return "; " + Copy(cp)

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Unplaced returns the copies of an app that the leader reports as unplaced. Agents of
-// earlier releases report none.
+// Unplaced returns the copies of an app for which the leader has found no host. Agents of earlier releases do not report
+// such copies.
 func Unplaced(st topology.AppStatus) (list []topology.CopyStatus) {
 	for _, cp := range st.Copies {
 		if cp.NoPlace != "" {
@@ -28,7 +28,7 @@ func NonePlaced(st topology.AppStatus) bool {
 	})
 }
 
-// Placement describes how many copies of an app are as declared, and why the others wait.
+// Placement describes how many copies of an app are ready at the declared version, and why the unplaced copies wait.
 func Placement(st topology.AppStatus, hosts []api.Host) string {
 	without := Unplaced(st)
 	ready := 0
@@ -59,14 +59,14 @@ func Waits(cp topology.CopyStatus, hosts []api.Host) string {
 	}
 	for _, h := range hosts {
 		if h.Name == cp.WaitsFor {
-			return cp.ID + " waits for " + cp.WaitsFor + " (" + awayText(h) + ")"
+			return cp.ID + " waits for " + cp.WaitsFor + " (" + hostUnavailableReason(h) + ")"
 		}
 	}
 	return cp.ID + " waits for " + cp.WaitsFor
 }
 
-// awayText says why a host runs no copies: it is joining, off, drained or silent.
-func awayText(h api.Host) string {
+// hostUnavailableReason says why a host runs no copies: it is joining, off, drained or silent.
+func hostUnavailableReason(h api.Host) string {
 	switch {
 	case h.Status == "joining":
 		return h.Status
