@@ -14,51 +14,54 @@ import (
 type Alarm struct {
 	Trouble
 	Planned bool // a planned reboot or upgrade of a host may be its cause
-	// Under is the key of the alarm that is this alarm's cause, if there is one.
+	// Under is the key of the alarm that caused this one, or empty if there is none.
 	Under string
 	// Witnesses are the hosts whose reports are the only evidence of the trouble.
 	Witnesses []string
 }
 
-// Alarms are the troubles for a webhook at one moment.
+// Alarms holds the troubles to send to a webhook at one moment, and the facts that decide whether earlier alarms may be
+// resolved.
 type Alarms struct {
-	List []Alarm // each key once
-	// Pending holds the keys that are not in List, although their subjects do not work yet. An earlier alarm with such
-	// a key must not be resolved.
+	List []Alarm // the current alarms, at most one for each key
+	// Pending holds the keys of alarms that are not in List but are not over either, for example because the app is still
+	// starting. An alarm sent earlier with such a key must not be resolved.
 	Pending map[string]bool
-	// Unproved holds the keys of subjects whose state is unknown, such as a site without requests. An earlier alarm is
-	// resolved only once its key has been absent from List, Pending and Unproved.
+	// Unproved holds the keys of alarms for which there is no evidence either way, such as for a site that has served no
+	// request. An alarm sent earlier is resolved only once its key has been absent from List, Pending and Unproved.
 	Unproved map[string]bool
-	// Silent and Starting hold the hosts that could not report a trouble now, because they do not report or are
-	// starting. The alarms that they have witnessed are not resolved. A host leaves Starting by itself.
+	// Silent holds the hosts that send no reports, and Starting those that are still starting up, which ends without
+	// intervention. Neither could report a trouble now, so the alarms that rest on their reports are not resolved.
 	Silent, Starting map[string]bool
-	// Lost holds the hosts of Silent that gossip has declared failed too. Their copies and clients have gone with them.
+	// Lost holds the silent hosts that gossip has also declared failed. The copies and clients that ran on them are gone
+	// too.
 	Lost map[string]bool
 }
 
-// warningKeyPrefix begins the key of a warning's alarm, so that the trouble is sent again if it becomes critical.
+// warningKeyPrefix is prepended to the alarm key of a warning. If the trouble becomes critical, its key therefore changes,
+// and it is sent again.
 const warningKeyPrefix = "warning/"
 
 // Alarms selects the troubles of at least this level for a webhook. Each critical trouble is an alarm of its own,
 // because each is resolved separately. A warning that has a cause is only mentioned in the alarm of that cause.
 func (v Verdict) Alarms(level Level) Alarms {
-	out, listed, planned := Alarms{Pending: v.startingKeys(), Unproved: v.unprovedKeys()}, map[string]bool{}, v.appsUnderMaintenance()
-	out.Silent, out.Starting, out.Lost = v.unknownHosts()
+	out, listed, planned := Alarms{Pending: v.alarmKeysStillStarting(), Unproved: v.alarmKeysWithoutTraffic()}, map[string]bool{}, v.appsUnderMaintenance()
+	out.Silent, out.Starting, out.Lost = v.hostsUnableToReport()
 
 	for _, cause := range v.Troubles {
 		under := ""
 		for i, t := range append([]Trouble{v.withoutEffects(cause)}, cause.Effects...) {
 			switch key := t.Key; {
-			case isWithinDelay(t, v.now), t.Level == Warning && i > 0:
+			case isTooRecentToBeCritical(t, v.now), t.Level == Warning && i > 0:
 				out.Pending[warningKeyPrefix+key] = true
-				out.Pending[key] = out.Pending[key] || isWithinDelay(t, v.now)
+				out.Pending[key] = out.Pending[key] || isTooRecentToBeCritical(t, v.now)
 			case t.Level == Critical && !listed[key]:
 				listed[key], out.Pending[warningKeyPrefix+key] = true, true
-				out.List = append(out.List, Alarm{t, planned[t.App], under, v.witnesses(t)})
+				out.List = append(out.List, Alarm{t, planned[t.App], under, v.hostsReportingTrouble(t)})
 			case t.Level == Warning && level == Warning && !listed[warningKeyPrefix+key]:
 				listed[warningKeyPrefix+key] = true
-				t.Key, t.Why = warningKeyPrefix+key, withEffects(t.Why, warningsOf(cause))
-				out.List = append(out.List, Alarm{t, planned[""], under, v.witnesses(t)})
+				t.Key, t.Why = warningKeyPrefix+key, joinReasonAndEffects(t.Why, causedWarningsText(cause))
+				out.List = append(out.List, Alarm{t, planned[""], under, v.hostsReportingTrouble(t)})
 			}
 
 			if i == 0 && listed[t.Key] {
@@ -69,16 +72,17 @@ func (v Verdict) Alarms(level Level) Alarms {
 	return out
 }
 
-// withoutEffects returns a trouble without its effects, and with its own level in place of the worst of theirs.
+// withoutEffects returns t without the troubles that it has caused. It also restores t's own level, which Find raised to
+// that of the worst effect.
 func (v Verdict) withoutEffects(t Trouble) Trouble {
-	if t.Level, t.Effects = Table[tableIndex(t.Kind)].Level, nil; isWithinDelay(t, v.now) {
+	if t.Level, t.Effects = Table[tableIndex(t.Kind)].Level, nil; isTooRecentToBeCritical(t, v.now) {
 		t.Level = Warning
 	}
 	return t
 }
 
-// warningsOf returns the texts of the first few effects of a trouble that are warnings.
-func warningsOf(cause Trouble) (text string) {
+// causedWarningsText joins the texts of the first few warnings that the given trouble has caused.
+func causedWarningsText(cause Trouble) (text string) {
 	warnings := slices.DeleteFunc(slices.Clone(cause.Effects), func(t Trouble) bool { return t.Level != Warning })
 	for _, t := range warnings[:min(len(warnings), phrase.MaxListed)] {
 		text = phrase.Sentences(text, t.Text)
@@ -86,18 +90,18 @@ func warningsOf(cause Trouble) (text string) {
 	return text
 }
 
-// withEffects joins the reason of a trouble and the text of its effects. A reason without a full stop comes last,
-// because it is a host's note and may end with a command.
-func withEffects(why, effects string) string {
+// joinReasonAndEffects joins the reason of a trouble and the text about its effects. The reason normally comes first. A reason
+// without a full stop comes last, because it is a note from a host and may end with a shell command.
+func joinReasonAndEffects(why, effects string) string {
 	if strings.HasSuffix(why, ".") {
 		return phrase.Sentences(why, effects)
 	}
 	return phrase.Sentences(effects, why)
 }
 
-// startingKeys returns the alarm keys of the apps, backups and ingresses that are starting, so that they have no
-// trouble but do not work yet.
-func (v Verdict) startingKeys() map[string]bool {
+// alarmKeysStillStarting returns the alarm keys of the apps, backups and ingresses that are still starting. These have no trouble, but
+// do not work yet either.
+func (v Verdict) alarmKeysStillStarting() map[string]bool {
 	keys := map[string]bool{}
 	for _, st := range v.in.Apps {
 		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.toTrouble(v.now).Key }
@@ -117,8 +121,8 @@ func (v Verdict) startingKeys() map[string]bool {
 	return keys
 }
 
-// unprovedKeys returns the alarm keys of the routed apps that have served no request; see Alarms.Unproved.
-func (v Verdict) unprovedKeys() map[string]bool {
+// alarmKeysWithoutTraffic returns the alarm keys of the routed apps that have served no request; see Alarms.Unproved.
+func (v Verdict) alarmKeysWithoutTraffic() map[string]bool {
 	keys := map[string]bool{}
 	for _, st := range v.in.Apps {
 		if isRouted(st) && st.Want > 0 && !st.Served {
@@ -128,7 +132,7 @@ func (v Verdict) unprovedKeys() map[string]bool {
 	return keys
 }
 
-func (v Verdict) unknownHosts() (silent, starting, lost map[string]bool) {
+func (v Verdict) hostsUnableToReport() (silent, starting, lost map[string]bool) {
 	silent, starting, lost = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, h := range v.in.Hosts {
 		if !h.Reporting {
@@ -140,9 +144,9 @@ func (v Verdict) unknownHosts() (silent, starting, lost map[string]bool) {
 	return silent, starting, lost
 }
 
-// needsWitness reports whether only the reports of hosts show this kind of trouble. That a host is lost or silent, the
-// leader sees by itself.
-func needsWitness(row Row) bool {
+// knownOnlyFromHostReports reports whether the leader learns of this kind of trouble only from the reports of hosts. A lost or silent
+// host, by contrast, is detected by the leader itself.
+func knownOnlyFromHostReports(row Row) bool {
 	if row.Note {
 		return row.Kind != HostSilent && row.Kind != HostLeaving
 	}
@@ -164,25 +168,26 @@ func (a Alarm) Lingers() time.Duration {
 	return 0
 }
 
-// HasWitnesses reports whether an alarm with this key is of a kind that has Witnesses.
+// HasWitnesses reports whether the alarm with this key is of a kind that is known only from the reports of hosts; see
+// Alarm.Witnesses.
 func HasWitnesses(key string) bool {
 	group, _, _ := strings.Cut(strings.TrimPrefix(key, warningKeyPrefix), "/")
 	return slices.ContainsFunc(Table, func(row Row) bool {
-		return needsWitness(row) && (group == string(row.Kind) || strings.HasPrefix(row.Key, group+"/"))
+		return knownOnlyFromHostReports(row) && (group == string(row.Kind) || strings.HasPrefix(row.Key, group+"/"))
 	})
 }
 
-func (v Verdict) witnesses(t Trouble) []string {
-	if !needsWitness(Table[tableIndex(t.Kind)]) {
+func (v Verdict) hostsReportingTrouble(t Trouble) []string {
+	if !knownOnlyFromHostReports(Table[tableIndex(t.Kind)]) {
 		return nil
 	}
 	if len(t.Hosts) > 0 {
 		return t.Hosts
 	}
-	return witnessesOfApp(v.in.Apps[slices.IndexFunc(v.in.Apps, func(st topology.AppStatus) bool { return st.App == t.App })], t)
+	return hostsReportingAppTrouble(v.in.Apps[slices.IndexFunc(v.in.Apps, func(st topology.AppStatus) bool { return st.App == t.App })], t)
 }
 
-func witnessesOfApp(st topology.AppStatus, t Trouble) []string {
+func hostsReportingAppTrouble(st topology.AppStatus, t Trouble) []string {
 	i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == t.Copy })
 	switch t.Kind {
 	case AppUnreachable:
@@ -207,8 +212,8 @@ func (v Verdict) appsUnderMaintenance() map[string]bool {
 	return apps
 }
 
-// LeaderAlarm returns the trouble of a host that reaches no leader. The host cannot know whether the
-// other voters are down or only out of its reach, so the words say both.
+// LeaderAlarm returns the alarm for a host that cannot reach a leader. The host cannot know whether the other voters are
+// down or only unreachable from it, so the text covers both cases.
 func LeaderAlarm(l api.Leaderless) Alarm {
 	t := Find(Input{Fault: &Fault{NoLeader: true, Leaderless: &l}}, time.Time{}).All[0]
 	if t.Text = "Host " + l.Host + " reaches no leader."; l.Gone() {

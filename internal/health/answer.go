@@ -35,12 +35,12 @@ func Answer(in Input, target string, now time.Time) (lines []string) {
 			}
 		}
 	case app >= 0:
-		t, all = withLiveDetails(v.appAnswer(in.Apps[app]), in.Apps[app].Live), v.OfApp(in.Apps[app])
+		t, all = withLiveProgramDetails(v.explainAppHealth(in.Apps[app]), in.Apps[app].Live), v.OfApp(in.Apps[app])
 	default:
-		t, all = v.hostAnswer(target), v.OfHost(target)
+		t, all = v.explainHostHealth(target), v.OfHost(target)
 	}
 
-	// The advice to run "ganglion why" on this same target would lead nowhere.
+	// Drop the advice to run "ganglion why" on this target: that is the command being answered.
 	if t.Command == phrase.Command("why", cmp.Or(t.App, target)) {
 		t.Advice, t.Command = "", ""
 	}
@@ -57,7 +57,7 @@ func Answer(in Input, target string, now time.Time) (lines []string) {
 		}
 	}
 
-	for _, line := range append(texts, dataLines(in.Apps, target, now)...) {
+	for _, line := range append(texts, mirrorAndBackupLines(in.Apps, target, now)...) {
 		if line = strings.TrimSpace(phrase.Printable(line)); line != "" {
 			lines = append(lines, line)
 		}
@@ -65,7 +65,7 @@ func Answer(in Input, target string, now time.Time) (lines []string) {
 	return lines
 }
 
-func (v Verdict) hostAnswer(name string) Trouble {
+func (v Verdict) explainHostHealth(name string) Trouble {
 	i := slices.IndexFunc(v.in.Hosts, func(h api.Host) bool { return h.Name == name })
 	if i < 0 {
 		return Trouble{}
@@ -85,7 +85,8 @@ func (v Verdict) hostAnswer(name string) Trouble {
 	return t
 }
 
-// withCopyFirst returns st with one copy moved to the front, so that its cause is preferred to those of other copies.
+// withCopyFirst returns st with the copy of that id moved to the front, so that the app's troubles are explained by that
+// copy in preference to others.
 func withCopyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	if i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == id }); i > 0 {
 		st.Copies = slices.Concat(st.Copies[i:i+1], st.Copies[:i], st.Copies[i+1:])
@@ -96,9 +97,9 @@ func withCopyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	return st
 }
 
-// appAnswer returns the worst trouble of an unhealthy app. For a healthy app it returns a Trouble that describes its
+// explainAppHealth returns the worst trouble of an unhealthy app. For a healthy app it returns a Trouble that describes its
 // state, with the most urgent detail that a user may be asking about.
-func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
+func (v Verdict) explainAppHealth(st topology.AppStatus) Trouble {
 	own := v.OfApp(st)
 	t := Trouble{Text: "App " + st.App + " is " + string(st.State) + ": " + readyCountText(st) + ".", Why: phrase.Sentence(st.Why)}
 	if IsJob(st) {
@@ -108,10 +109,10 @@ func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
 	stopped := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.State == topology.CopyStopped && c.Role == "" })
 	r := &remedy{}
 	switch {
-	case copiesLevel(st) != Well:
+	case troubleLevelFromCopies(st) != Well:
 		return own[0]
 	case st.State == topology.AppStopped || !IsJob(st) && st.Kind != intent.KindPerHost && st.Want+len(st.Copies) == 0:
-		t, r = Trouble{Text: "App " + st.App + " is stopped."}, startRemedy(st)
+		t, r = Trouble{Text: "App " + st.App + " is stopped."}, remedyForStoppedApp(st)
 	case Worst(own) == Critical:
 		return own[0]
 	case v.Needs(st) != "":
@@ -126,7 +127,7 @@ func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
 		first := own[0]
 		first.Text = phrase.Sentences(t.Text, first.Text)
 		return first
-	case len(st.Notes) > 0: // its trouble is listed under another app with the same note
+	case len(st.Notes) > 0: // apps with the same note share one trouble, listed under the first of them
 		t.Why = st.Notes[0] + "."
 	case t.Why == "":
 		t.Why = v.lastInterruption(st)
@@ -150,7 +151,8 @@ func (v Verdict) lastInterruption(st topology.AppStatus) (text string) {
 	return text
 }
 
-// describe completes a clause about the boot with how long ago it was, and adds a warning if no orderly shutdown preceded it.
+// describe returns a sentence made of clause, such as "It booted", and how long ago the boot was. It adds a warning if no
+// orderly shutdown preceded the boot.
 func (b Boot) describe(clause string, now time.Time) string {
 	text := clause + " " + topology.Ago(now.Sub(b.At)) + "."
 	if !b.Clean {
@@ -159,8 +161,8 @@ func (b Boot) describe(clause string, now time.Time) string {
 	return text
 }
 
-// dataLines describes the mirror and the backup of one copy, or of the first copies of an app.
-func dataLines(apps []topology.AppStatus, target string, now time.Time) (lines []string) {
+// mirrorAndBackupLines describes the mirror and the backup of one copy, or of the first copies of an app.
+func mirrorAndBackupLines(apps []topology.AppStatus, target string, now time.Time) (lines []string) {
 	app, _, _ := strings.Cut(target, "/")
 	for _, st := range apps {
 		if st.App == app && st.Group != nil {

@@ -21,7 +21,7 @@ type Failure struct {
 	Reason       string
 }
 
-// FailureOf returns the failed version of an app that is held or was rolled back, and reports whether there is one.
+// FailureOf returns the app's failed version, whose rollout was halted or rolled back, and reports whether there is one.
 func FailureOf(st topology.AppStatus) (Failure, bool) {
 	f := Failure{App: st.App, Version: st.Rollout.Failed, Copy: st.FailedCopy, Reason: st.Rollout.Reason}
 	if st.State == topology.AppHeld {
@@ -35,9 +35,9 @@ func IsJob(st topology.AppStatus) bool {
 	return st.Kind == intent.KindSchedule || st.Kind == intent.KindOnce
 }
 
-// copiesLevel returns the trouble level of an app, judged only by its copies. It is Well for an app that runs as
+// troubleLevelFromCopies returns the trouble level of an app, judged only by its copies. It is Well for an app that runs as
 // declared, or is being rolled out without a problem.
-func copiesLevel(st topology.AppStatus) Level {
+func troubleLevelFromCopies(st topology.AppStatus) Level {
 	switch st.State {
 	case topology.AppSteady, topology.AppStopped:
 		return Well
@@ -71,15 +71,16 @@ func (f finder) findCopyTroubles(st topology.AppStatus) []finding {
 	return all
 }
 
-// findOwnTroubles is findCopyTroubles without looking at the app's dependencies. The worst finding comes last.
+// findOwnTroubles finds the failed version and the missing copies of an app, without looking for a cause in its
+// dependencies. The worst finding comes last.
 func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
 	}
-	level := copiesLevel(st)
+	level := troubleLevelFromCopies(st)
 	if level != Well && (!failed || st.State == topology.AppDegraded || out[0].kind == RolledBack) {
-		out = append(out, f.describeShortApp(st))
+		out = append(out, f.describeAppLackingCopies(st))
 	}
 	if last := len(out) - 1; level == Critical && out[last].kind != AppDown {
 		t := &out[last]
@@ -89,7 +90,8 @@ func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
 	return out
 }
 
-// describeFailedVersion describes a version that is held, is being rolled back, or was rolled back.
+// describeFailedVersion returns the finding for a failed version whose rollout is halted, is being rolled back, or was
+// rolled back.
 func (f finder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
 	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.Sentence(failure.Reason), output: f.in.Outputs[failure]}
 	switch {
@@ -115,8 +117,8 @@ func readyCountText(st topology.AppStatus) string {
 	return fmt.Sprintf("%d of %s %s ready", st.Ready, phrase.Count(st.Want, "copy", "copies"), phrase.Plural(cmp.Or(st.Ready, st.Want), "is", "are"))
 }
 
-// describeShortApp describes an app that lacks ready copies, or a job whose run failed.
-func (f finder) describeShortApp(st topology.AppStatus) finding {
+// describeAppLackingCopies describes an app that lacks ready copies, or a job whose run failed.
+func (f finder) describeAppLackingCopies(st topology.AppStatus) finding {
 	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyCountText(st), why: phrase.Sentence(st.Why)}
 	if st.AwaitedJob != "" {
 		t.suspects = []subject{{app: st.AwaitedJob}}
@@ -140,7 +142,7 @@ func (f finder) describeShortApp(st topology.AppStatus) finding {
 		return t
 	case IsJob(st):
 		t.kind, t.suspects = JobFails, append(t.suspects, subject{app: st.App})
-	case copiesLevel(st) == Critical:
+	case troubleLevelFromCopies(st) == Critical:
 		t.kind = AppDown
 	case st.Ready < st.Want:
 		t.kind = AppShort
@@ -170,7 +172,8 @@ func (f finder) describeShortApp(st topology.AppStatus) finding {
 	return t
 }
 
-// findUnselectedPorts finds the ports of an app for which no ready copy passes the selecting check.
+// findUnselectedPorts finds the ports of an app that no copy serves, because no ready copy passes the check that selects the
+// copies for the port.
 func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
@@ -201,7 +204,7 @@ func (f finder) findCrashLoops(st topology.AppStatus) []finding {
 			continue
 		}
 		if t.names = append(t.names, c.ID); t.copy == "" {
-			t.copy, t.remedy = c.ID, exitRemedy(st.App, c)
+			t.copy, t.remedy = c.ID, remedyForExitedCopy(st.App, c)
 			t.why = fmt.Sprintf("%s on %s was restarted at least %d times within 20 minutes.", c.ID, c.Host, c.Crashes)
 		}
 	}
@@ -228,8 +231,8 @@ func (f finder) findQuorumOnOneHost(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// keepsFailingFrom is the number of failed runs in a row from which a job is critical. Each of those runs has already
-// had its retries.
+// keepsFailingFrom is the number of consecutive failed runs that makes a job's trouble critical. Each of those runs has
+// already used up its retries.
 const keepsFailingFrom = 2
 
 // findFailingJob finds a scheduled job whose last runs have all failed.
@@ -243,8 +246,8 @@ func (f finder) findFailingJob(st topology.AppStatus) []finding {
 
 // findNotices finds the notices of an app: a stopped dependency, recent restarts, lost writes, and all copies on one host.
 func (f finder) findNotices(st topology.AppStatus) (out []finding) {
-	if copiesLevel(st) == Well {
-		if text, last := f.followDependencies(st); text != "" && copiesLevel(last) == Well { // an app that is down has a trouble of its own
+	if troubleLevelFromCopies(st) == Well {
+		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well { // only a stopped dependency counts here; a failed one has its own trouble
 			out = append(out, f.withDependencyCause(st, finding{kind: NeedsStopped, app: st.App}))
 		}
 		out = append(out, f.findRestarts(st)...)
@@ -271,7 +274,7 @@ func (f finder) findRestarts(st topology.AppStatus) []finding {
 		}
 		t.names, times = append(t.names, c.ID), times+len(recent)
 		if r := recent[len(recent)-1]; r.At.After(last.At) {
-			last, t.copy, t.why, t.remedy = r, c.ID, r.Exit, exitRemedy(st.App, c)
+			last, t.copy, t.why, t.remedy = r, c.ID, r.Exit, remedyForExitedCopy(st.App, c)
 		}
 	}
 

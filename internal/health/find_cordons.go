@@ -12,7 +12,7 @@ import (
 // findCordons finds the hosts that have cordoned themselves, and names the copies whose data stays on each.
 func (f finder) findCordons() (out []finding) {
 	for _, h := range f.in.Hosts {
-		if h.Cordon == nil || isAway(h) {
+		if h.Cordon == nil || isFailedAndSilent(h) {
 			continue
 		}
 		c := *h.Cordon
@@ -28,16 +28,17 @@ func (f finder) findCordons() (out []finding) {
 			t.why, t.remedy = "A host that has been cordoned again and again stays out for longer.", &remedy{advice: "It returns by itself."}
 		default:
 			t.why = "It gets no new copies, and no traffic that others can serve."
-			f.addStayingData(&t, h)
+			f.addCopiesPinnedByData(&t, h)
 		}
 		out = append(out, t)
 	}
 	return out
 }
 
-// addStayingData adds to t the copies with data on a cordoned host, and the command that moves them away. A host with a
-// broken disk or network cannot hand over data; in that case the troubles of those copies have the remedy.
-func (f finder) addStayingData(t *finding, h api.Host) {
+// addCopiesPinnedByData extends t with the copies that stay on the cordoned host h because their data is there, and with the
+// command that moves them away. It omits the command if the host's disk or network is broken, because the host then cannot
+// hand over data; the copies' own troubles give the remedy.
+func (f finder) addCopiesPinnedByData(t *finding, h api.Host) {
 	var copies []string
 	for _, st := range f.in.Apps {
 		copies = append(copies, copiesWithDataOn(st, h.Name)...)
@@ -72,7 +73,7 @@ func (f finder) findUnwritableData(st topology.AppStatus) []finding {
 	t := finding{kind: DataDisk, app: st.App}
 	for i := 0; len(st.Data) > 0 && i < len(f.in.Hosts); i++ {
 		h := &f.in.Hosts[i]
-		if h.Disk == "" && !hasBrokenDisk(*h) || isAway(*h) || len(copiesWithDataOn(st, h.Name)) == 0 {
+		if h.Disk == "" && !hasBrokenDisk(*h) || isFailedAndSilent(*h) || len(copiesWithDataOn(st, h.Name)) == 0 {
 			continue
 		}
 
@@ -93,7 +94,7 @@ func (f finder) findUnwritableData(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// findUnreachable finds an app if some hosts cannot connect to any of its copies.
+// findUnreachable returns a finding if some hosts cannot connect to any copy of the app.
 func (f finder) findUnreachable(st topology.AppStatus) []finding {
 	if len(st.UnreachableFrom) == 0 {
 		return nil

@@ -29,13 +29,13 @@ func (f finder) findDataTroubles(st topology.AppStatus) (out []finding) {
 			add(f.describeLateMirror(d), d)
 		}
 		if d.Mirror != nil && d.Mirror.LongPauseMS != 0 && isDataInUse(st, d) {
-			add(describeLongPause(d), d)
+			add(describeLongMirrorPause(d), d)
 		}
 		if d.Backup != nil && d.Backup.Late && isDataInUse(st, d) {
 			add(f.describeLateBackup(d), d)
 		}
 		if d.Backup != nil && d.Backup.Proof.Why != "" && isDataInUse(st, d) {
-			add(f.describeFailedProof(d), d)
+			add(f.describeFailedTestRestore(d), d)
 		}
 		if d.RestoreFailed && isDataInUse(st, d) {
 			add(finding{kind: RestoreFailed, why: phrase.Sentence("The mesh could not restore " + d.Copy + " " + d.Stayed)}, d)
@@ -65,7 +65,7 @@ func (f finder) describeLateMirror(d topology.CopyData) finding {
 	return t
 }
 
-func describeLongPause(d topology.CopyData) finding {
+func describeLongMirrorPause(d topology.CopyData) finding {
 	need, limit := time.Duration(d.Mirror.LongPauseMS)*time.Millisecond, time.Duration(d.Mirror.MaxPauseMS)*time.Millisecond
 	return finding{kind: MirrorPause, why: fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit)}
 }
@@ -81,7 +81,7 @@ func (f finder) describeLateBackup(d topology.CopyData) finding {
 	}
 }
 
-func (f finder) describeFailedProof(d topology.CopyData) finding {
+func (f finder) describeFailedTestRestore(d topology.CopyData) finding {
 	p, last := d.Backup.Proof, "No backup of "+d.Copy+" has passed."
 	if !p.Proved.IsZero() {
 		last = "Backup " + p.Snapshot + " passed " + topology.Ago(f.now.Sub(p.Proved)) + "."
@@ -91,14 +91,15 @@ func (f finder) describeFailedProof(d topology.CopyData) finding {
 
 func describeLostWrites(app string, d topology.CopyData) finding {
 	t := finding{kind: WritesLost, app: app, copy: d.Copy, why: phrase.Sentence(d.Loss)}
-	if d.Backup != nil { // retention spares the last backup from before the loss
+	if d.Backup != nil { // the retention policy keeps the last backup taken before the loss
 		t.why += " An earlier backup may have the writes (" + phrase.Command("backup", "list", app) + ")."
 	}
 	return t
 }
 
-// findLateChores finds each failed or late chore of a backup target: its check, or the backup of the mesh.
-func (f finder) findLateChores() (out []finding) {
+// findLateBackupChores finds the periodic tasks of backup targets that have failed or are late. Such a task checks the target, or
+// backs up the mesh's state to it.
+func (f finder) findLateBackupChores() (out []finding) {
 	for _, c := range f.in.Mesh.BackupChores {
 		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late", since: cmp.Or(c.LateSince, f.now)}
 		if c.Kind != topology.ChoreCheck {

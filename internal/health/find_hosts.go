@@ -18,12 +18,13 @@ func (f finder) hostsWith(match func(api.Host) bool) (names []string) {
 	return names
 }
 
-// isAway reports whether gossip has declared a host failed and the host has stopped reporting.
-func isAway(h api.Host) bool { return h.Status == hostFailed && !h.Reporting }
+// isFailedAndSilent reports whether gossip has declared a host failed and the host has stopped reporting.
+func isFailedAndSilent(h api.Host) bool { return h.Status == hostFailed && !h.Reporting }
 
-// isLost reports whether a host is away for another reason than an ordered reboot or upgrade.
+// isLost reports whether a host is unexpectedly down: it has failed and stopped reporting, and was not ordered to reboot or
+// upgrade.
 func isLost(h api.Host) bool {
-	return isAway(h) && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
+	return isFailedAndSilent(h) && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
 }
 
 // findLostHosts finds each lost host, with the copies that wait for it. More than phrase.MaxListed lost hosts are one
@@ -41,7 +42,7 @@ func (f finder) findLostHosts() (out []finding) {
 		}
 		switch waiting := copiesWaitingFor(f.in.Apps, names); {
 		case f.in.Fault != nil:
-			t.remedy = &remedy{} // the no-leader trouble has the remedy
+			t.remedy = &remedy{} // give no advice here: the NoLeader trouble already gives it
 		case len(waiting) > 0:
 			t.why = phrase.List(waiting) + phrase.Plural(len(waiting), " waits", " wait") + " for " + them
 		default:
@@ -82,13 +83,13 @@ func notesOf(h api.Host) []api.Note {
 // findHostNotes finds the problems that hosts report about themselves, one finding for each distinct note. It skips
 // hosts that are away.
 func (f finder) findHostNotes() (out []finding) {
-	var notes []api.Note // in the order of their hosts: a host lists its widest fault first
+	var notes []api.Note // distinct notes in reported order; a host lists its most far-reaching fault first
 	byNote, up := map[api.Note][]string{}, 0
 	for _, h := range f.in.Hosts {
 		if h.Status == hostAlive && !h.Worker {
 			up++
 		}
-		if !isAway(h) {
+		if !isFailedAndSilent(h) {
 			for _, n := range notesOf(h) {
 				if byNote[n] == nil {
 					notes = append(notes, n)
@@ -98,7 +99,7 @@ func (f finder) findHostNotes() (out []finding) {
 		}
 	}
 
-	// A port that no host can publish is a trouble of its app.
+	// Count the hosts that cannot publish each app's port. If no host can, the trouble is reported for the app.
 	unbound := map[string]int{}
 	for n, hosts := range byNote {
 		if n.Kind == HostPort && n.App != "" {
@@ -107,7 +108,7 @@ func (f finder) findHostNotes() (out []finding) {
 	}
 
 	for _, n := range notes {
-		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // the text may end with a command
+		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // add no remedy: the note's text may already end with a command
 		if n.Kind == HostSilent {
 			t.why, t.remedy = phrase.Sentence(n.Text), nil
 		}
@@ -119,7 +120,7 @@ func (f finder) findHostNotes() (out []finding) {
 	return out
 }
 
-// lowDisk is the used share of a disk from which the disk counts as almost full.
+// lowDisk is the fraction of used space at which a disk counts as almost full.
 const lowDisk = 0.95
 
 func (f finder) findLowDisks() []finding {

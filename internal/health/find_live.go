@@ -32,8 +32,9 @@ func findLiveProgramTrouble(set string, paused bool, holds []topology.Hold) []fi
 	return []finding{t}
 }
 
-// withLiveDetails adds to the answer about an app what its live program last did, and what that program waits for.
-func withLiveDetails(t Trouble, live *topology.AppLive) Trouble {
+// withLiveProgramDetails extends t, the explanation of an app's health, with the last action of the live program that manages the
+// app, and with anything that this program waits for.
+func withLiveProgramDetails(t Trouble, live *topology.AppLive) Trouble {
 	if live == nil {
 		return t
 	}
@@ -59,8 +60,8 @@ func LiveLine(live *topology.AppLive) string {
 	return live.Set + " " + live.Last + "."
 }
 
-// liveReason returns the reason that lists show for a steady app of a live program.
-func liveReason(live *topology.AppLive) string {
+// liveProgramStatusText returns the explanation that app listings show for a steady app that a live program manages.
+func liveProgramStatusText(live *topology.AppLive) string {
 	switch {
 	case live == nil:
 		return ""

@@ -43,10 +43,10 @@ func (f finder) findVoterTroubles() []finding {
 
 const noLeaderEffects = "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters."
 
-// findGateAndFreeze finds the states that hold back automatic moves: a closed failure gate, and a freeze.
-func (f finder) findGateAndFreeze() (out []finding) {
+// findFailureGateAndFreeze finds the states that hold back automatic moves: a closed failure gate, and a freeze.
+func (f finder) findFailureGateAndFreeze() (out []finding) {
 	m := f.in.Mesh
-	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 { // without lost hosts the gate holds nothing back, and opens by itself
+	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 { // without lost hosts the failure gate blocks no move, and reopens by itself
 		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(lost...)})
 	} else if m.Held != "" {
 		out = append(out, finding{kind: MovesHeld, why: phrase.Sentence(m.Held)})
@@ -67,8 +67,8 @@ func (f finder) findGateAndFreeze() (out []finding) {
 	return append(out, t)
 }
 
-// findFailingNotifies finds each notify webhook to which messages cannot be delivered.
-func (f finder) findFailingNotifies() (out []finding) {
+// findFailingWebhooks finds each notify webhook to which messages cannot be delivered.
+func (f finder) findFailingWebhooks() (out []finding) {
 	for _, n := range f.in.Mesh.Notifies {
 		t := finding{kind: NotifyFails, names: []string{n.Name}, detail: phrase.Count(n.Unsent, "trouble", "troubles"), why: phrase.Sentence(n.Failure)}
 		if n.Heartbeat != 0 {
@@ -101,7 +101,7 @@ func (f finder) findMaintenance() []finding {
 		return []finding{t}
 	}
 	t.kind = MaintenanceStopped
-	if rest := untouchedHosts(m); len(rest) > 0 {
+	if rest := hostsAwaitingMaintenance(m); len(rest) > 0 {
 		t.why = phrase.Sentences(t.why, phrase.Hosts(rest)+phrase.Plural(len(rest), " was", " were")+" not touched.")
 	}
 	return []finding{t}
@@ -110,7 +110,7 @@ func (f finder) findMaintenance() []finding {
 // MaintenanceAdvice says what to do after a reboot or an upgrade has ended early.
 func MaintenanceAdvice(m topology.MaintenanceStatus) string {
 	advice := "see ganglion why " + m.Host
-	if rest := untouchedHosts(m); len(rest) > 0 && m.Step == topology.StepReboot {
+	if rest := hostsAwaitingMaintenance(m); len(rest) > 0 && m.Step == topology.StepReboot {
 		advice += "; to go on with the other hosts: ganglion reboot " + strings.Join(rest, " ")
 	}
 	if m.Outcome == topology.MaintenanceFailed {
@@ -119,6 +119,6 @@ func MaintenanceAdvice(m topology.MaintenanceStatus) string {
 	return advice
 }
 
-func untouchedHosts(m topology.MaintenanceStatus) []string {
+func hostsAwaitingMaintenance(m topology.MaintenanceStatus) []string {
 	return slices.DeleteFunc(slices.Clone(m.Pending), func(host string) bool { return host == m.Host })
 }

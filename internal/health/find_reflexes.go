@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// hostReflex is the trouble of a reflex on one host.
-type hostReflex struct {
+// reflexTroubleOnHost is the trouble of a reflex on one host.
+type reflexTroubleOnHost struct {
 	api.ReflexTrouble
 	host string
 }
@@ -21,7 +21,7 @@ type hostReflex struct {
 // OfReflexes returns the troubles of reflexes on the given hosts, the worst first.
 func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
 	for _, found := range (finder{in: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
-		if found.kind != ReflexUnable { // that kind needs the reports of all hosts
+		if found.kind != ReflexUnable { // ReflexUnable can be judged only from the reports of all hosts
 			troubles = append(troubles, found.toTrouble(now))
 		}
 	}
@@ -30,23 +30,23 @@ func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
 
 // findReflexTroubles finds the reflexes that need a person's attention, one finding for each rule across all hosts.
 func (f finder) findReflexTroubles() (out []finding) {
-	byRule, up := map[string][]hostReflex{}, 0
+	byRule, up := map[string][]reflexTroubleOnHost{}, 0
 	for _, h := range f.in.Hosts {
-		if isAway(h) {
+		if isFailedAndSilent(h) {
 			continue
 		}
 		up++
 		for _, t := range h.Reflexes {
 			rule := api.RuleName(t.Reflex, t.App)
-			byRule[rule] = append(byRule[rule], hostReflex{t, h.Name})
+			byRule[rule] = append(byRule[rule], reflexTroubleOnHost{t, h.Name})
 		}
 	}
 
 	for _, rule := range slices.Sorted(maps.Keys(byRule)) {
 		list := byRule[rule]
-		// A mesh-wide rule runs on all hosts, even those that it is not meant for. So being unable to work counts only
-		// if all hosts report it.
-		able := slices.DeleteFunc(slices.Clone(list), func(t hostReflex) bool { return t.State == reflexes.TroubleUnable })
+		// A rule that belongs to no app runs on all hosts, even those that it is not meant for. So ignore reports that it
+		// cannot work, unless all hosts send one.
+		able := slices.DeleteFunc(slices.Clone(list), func(t reflexTroubleOnHost) bool { return t.State == reflexes.TroubleUnable })
 		if list[0].App == "" && (len(able) > 0 || len(list) < up) {
 			list = able
 		}
@@ -59,14 +59,14 @@ func (f finder) findReflexTroubles() (out []finding) {
 
 // reflexFinding combines the troubles of one rule on several hosts. The finding has the most urgent kind, and lists
 // each reason with its hosts.
-func reflexFinding(rule string, list []hostReflex) finding {
-	slices.SortStableFunc(list, func(a, b hostReflex) int {
+func reflexFinding(rule string, list []reflexTroubleOnHost) finding {
+	slices.SortStableFunc(list, func(a, b reflexTroubleOnHost) int {
 		return tableIndex(reflexKind(a.ReflexTrouble)) - tableIndex(reflexKind(b.ReflexTrouble))
 	})
 	found := finding{kind: reflexKind(list[0].ReflexTrouble), detail: rule, app: appOfReflex(list[0].ReflexTrouble)}
 
 	var texts []string
-	subjects := map[string][]string{} // by text
+	subjects := map[string][]string{} // the affected targets and hosts, keyed by the text of their reason
 	for _, t := range list {
 		found.hosts = append(found.hosts, t.host)
 		text := reflexText(t.ReflexTrouble)
@@ -117,7 +117,7 @@ func reflexText(t api.ReflexTrouble) string {
 }
 
 // reflexSubject names a target and its host, as in "copy:web/2 on h1".
-func reflexSubject(t hostReflex) string {
+func reflexSubject(t reflexTroubleOnHost) string {
 	if t.Target == "" || t.Target == reflexes.Host().String() || t.State == reflexes.TroubleUnable {
 		return t.host
 	}
@@ -126,7 +126,7 @@ func reflexSubject(t hostReflex) string {
 
 // appOfReflex returns the app that contains a reflex, or that it is about; "" if there is none.
 func appOfReflex(t api.ReflexTrouble) string {
-	target, _ := reflexes.ParseTarget(t.Target) // an invalid target has no scope
+	target, _ := reflexes.ParseTarget(t.Target) // an invalid target gets an empty scope, so t.App is returned
 	if t.App != "" || target.Scope != reflexes.ScopeCopy && target.Scope != reflexes.ScopeApp {
 		return t.App
 	}

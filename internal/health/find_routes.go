@@ -11,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// findNoIngress finds a mesh with routes in which no ingress is ready. The hosts' own notes have the remedies.
+// findNoIngress returns a finding if the mesh has routes but no host's ingress is ready. The advice for each host is in the
+// notes that the host reports.
 func (f finder) findNoIngress() []finding {
 	hosts := slices.DeleteFunc(slices.Clone(f.in.Hosts), func(h api.Host) bool { return h.Ingress == nil })
 	routed := slices.ContainsFunc(f.in.Apps, func(st topology.AppStatus) bool { return len(st.Routes) > 0 })
@@ -30,8 +31,8 @@ func (f finder) findNoIngress() []finding {
 	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.Sentence(phrase.Hosts(alike) + ": " + why), suspects: hostSubjects(alike...)}}
 }
 
-// findUnheldAddresses finds each floating IP address, of the ingress or of a reflex, that no host holds.
-func (f finder) findUnheldAddresses() (out []finding) {
+// findUnassignedFloatingIPs finds each floating IP address, of the ingress or of a reflex, that no host holds.
+func (f finder) findUnassignedFloatingIPs() (out []finding) {
 	for _, a := range f.in.Mesh.Addresses {
 		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.Sentence(a.Why)}
 		if a.Rule != "" {
@@ -51,7 +52,8 @@ func (f finder) ingressAddress() string {
 	return ""
 }
 
-// findFailingRequests finds a version of an app whose requests mostly fail. An app without a ready copy has another trouble.
+// findFailingRequests returns a finding if most requests to a version of the app fail. It skips an app without a ready copy,
+// which is reported as another trouble.
 func (f finder) findFailingRequests(st topology.AppStatus) []finding {
 	failing := st.Failing
 	if failing == nil || st.Ready == 0 {
@@ -78,7 +80,7 @@ func (f finder) findFailingRequests(st topology.AppStatus) []finding {
 	}
 
 	if from := st.Rollout.From; from != "" && from != failing.Version && st.Rollout.Version == failing.Version {
-		t.remedy = newRemedy("Read its output. If the last release is the cause:", "rollback", f.rollbackName(st))
+		t.remedy = newRemedy("Read its output. If the last release is the cause:", "rollback", f.appOrProjectToRollBack(st))
 	}
 	return []finding{f.withDependencyCause(st, t)}
 }
@@ -102,8 +104,8 @@ func (f finder) findEjectedCopies(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// findStaleAppCertificates finds the certificates that an app receives as secrets, and that expire before their renewal
-// has reached the app.
+// findStaleAppCertificates finds certificates that the ingress has renewed, but of which the app still has the old one as a
+// secret, expired or about to expire.
 func (f finder) findStaleAppCertificates(st topology.AppStatus) []finding {
 	t, first := finding{kind: AppCertificate, app: st.App, detail: "expires soon"}, int64(0)
 	for _, r := range st.Routes {
@@ -125,8 +127,8 @@ func (f finder) findStaleAppCertificates(st topology.AppStatus) []finding {
 // expiresSoon is the remaining validity below which a certificate that cannot be renewed is critical.
 const expiresSoon = 7 * 24 * time.Hour
 
-// findCertificateTroubles returns one finding for the app's names that have no valid certificate, and one for those
-// whose renewal fails. Each has the cause of the name whose certificate expires first.
+// findCertificateTroubles returns one finding for the app's DNS names that have no valid certificate, and one for those
+// whose renewal fails. Each finding takes its reason from the name whose certificate expires first.
 func (f finder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
 	for _, valid := range []bool{false, true} {
 		var names []string

@@ -10,31 +10,32 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// finding is the raw data of a trouble, before its row of Table has supplied the level and the texts.
+// finding holds the raw facts of a detected trouble. toTrouble adds the level and the texts that Table defines for its kind.
 type finding struct {
 	kind      Kind
 	app, copy string
 	hosts     []string
-	names     []string // the values for {name} and {names}; empty: use hosts
+	names     []string // values for the placeholders {name} and {names}; defaults to hosts
 	version   string
 	detail    string
-	since     time.Time // when the trouble began, for a row with a Delay; zero: the delay has passed
+	since     time.Time // when the trouble began, for kinds with a Row.Delay; if zero, no delay applies
 
 	why    string
 	output []string
-	remedy *remedy // nil: use the remedy of the row
+	remedy *remedy // overrides the default remedy in Table, unless nil
 
-	// suspects lists the subjects whose troubles may be the cause. Troubles of the whole mesh are always considered.
+	// suspects lists the hosts, apps and backup targets whose own troubles may have caused this one. Troubles of the whole
+	// mesh are always considered as causes.
 	suspects []subject
-	target   string // the backup target that it is about
+	target   string // the backup target that the finding is about, if any
 }
 
-// remedy is the advice for a trouble, and the command that follows it.
+// remedy is the advice for a trouble, and the command that carries it out.
 type remedy struct {
 	advice, command string
 	action          *Action
 	harm            topology.Harm
-	since           time.Time // as in topology.Remedy
+	since           time.Time // if not zero, the command loses the writes made after this time
 }
 
 func newRemedy(advice string, command ...string) *remedy {
@@ -71,12 +72,12 @@ func tableIndex(kind Kind) int {
 
 func (f finding) row() *Row { return &Table[tableIndex(f.kind)] }
 
-// isWithinDelay reports whether a trouble has lasted less than the Delay of its row, and so is not critical yet.
-func isWithinDelay(t Trouble, now time.Time) bool {
+// isTooRecentToBeCritical reports whether a trouble is too recent to be critical: it has lasted less than the Row.Delay of its kind.
+func isTooRecentToBeCritical(t Trouble, now time.Time) bool {
 	return !t.Since.IsZero() && now.Sub(t.Since) < Table[tableIndex(t.Kind)].Delay
 }
 
-// toTrouble completes the finding with the level and the texts of its row of Table.
+// toTrouble converts the finding to a Trouble, with the level and the texts that Table defines for its kind.
 func (f finding) toTrouble(now time.Time) Trouble {
 	row := f.row()
 	t := Trouble{
@@ -86,7 +87,7 @@ func (f finding) toTrouble(now time.Time) Trouble {
 	if t.Key == "" {
 		t.Key = strings.TrimSuffix(string(f.kind)+"/"+cmp.Or(f.app, f.expand("{name}")), "/")
 	}
-	if isWithinDelay(t, now) {
+	if isTooRecentToBeCritical(t, now) {
 		t.Level = Warning
 	}
 	r := f.effectiveRemedy()
@@ -94,7 +95,7 @@ func (f finding) toTrouble(now time.Time) Trouble {
 	return t
 }
 
-// effectiveRemedy returns the finding's own remedy, or else that of its row.
+// effectiveRemedy returns the finding's own remedy, or else the default remedy for its kind.
 func (f finding) effectiveRemedy() *remedy {
 	row := f.row()
 	if f.remedy != nil || row.Command == "" {

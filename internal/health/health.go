@@ -1,7 +1,7 @@
 // Package health decides what is wrong with a mesh. Table describes each kind of trouble, and Find finds them all in
 // the answers of the API. Commands, the dashboard, notify and metrics only select and print them.
 //
-// It runs in the client too, so that it works without a leader.
+// The package also runs in the client, so that troubles can be found while the mesh has no leader.
 package health
 
 import (
@@ -14,7 +14,7 @@ import (
 // Trouble is one problem of a mesh, with its cause and its remedy.
 type Trouble = api.Trouble
 
-// Kind is the stable code of a row of Table.
+// Kind is the stable code of a kind of trouble, such as "host-lost". Table has a row for each.
 type Kind = api.TroubleKind
 
 // Level says how urgently a person has to act.
@@ -36,7 +36,7 @@ type Input struct {
 	Mesh  api.Mesh
 	Hosts []api.Host
 	Apps  []topology.AppStatus
-	// Fault is set if the last read failed. The fields above then hold older or local answers.
+	// Fault is set if the last attempt to read the mesh's state failed. Mesh, Hosts and Apps then hold older or local data.
 	Fault *Fault
 
 	Outputs map[Failure][]string // the last lines of output of each failed version
@@ -47,20 +47,21 @@ type Input struct {
 type Fault struct {
 	NoLeader bool   // the agent answers, but no leader does
 	Error    string // why the agent does not answer
-	// Leaderless is set together with NoLeader if the Input was gathered just now from the hosts that can be reached.
+	// Leaderless describes the mesh as a host without a leader sees it. It is set, together with NoLeader, if the Input was
+	// just gathered from the reachable hosts.
 	Leaderless *api.Leaderless
 }
 
 // Past holds the recent boots of hosts and restarts of copies.
 type Past struct {
-	Boots    map[string]Boot      // the last one of each host
-	Restarts map[string][]Restart // by copy, the oldest first
+	Boots    map[string]Boot      // the latest boot of each host, by host name
+	Restarts map[string][]Restart // restarts by copy id, the oldest first
 }
 
 // Boot is a start of a host.
 type Boot struct {
 	At    time.Time
-	Clean bool // an orderly shutdown came before it
+	Clean bool // an orderly shutdown preceded the boot
 }
 
 // Restart is a start of a copy after an exit.
@@ -70,10 +71,11 @@ type Restart struct {
 	Former bool   // the copy has since been replaced: on another host, by another version, or on request
 }
 
-// recentWindow is how long a restart or a boot stays a notice.
+// recentWindow is how long a copy's restart or a host's boot is reported as a notice.
 const recentWindow = 5 * time.Minute
 
-// currentRestarts returns a copy's restarts after since, leaving out those of a former host or version.
+// currentRestarts returns a copy's restarts after the given time. It leaves out those from before the copy was replaced,
+// such as on another host or by another version.
 func (p Past) currentRestarts(id string, since time.Time) (list []Restart) {
 	for _, r := range p.Restarts[id] {
 		if r.At.After(since) && !r.Former {

@@ -91,17 +91,17 @@ const (
 
 // Row describes a kind of trouble.
 //
-// Its texts have placeholders for the values of a finding: {app}, {copy}, {version}, {names}, and {name} for the first
-// name. {one|many} chooses a word by the number of names. Any other text in braces is replaced by the finding's detail,
-// and only shows an example of it.
+// A row's texts have placeholders for the values of a finding: {app}, {copy}, {version}, {names}, and {name} for the first
+// name. {one|many} chooses a word by the number of names. Any other text in braces, such as {REASON}, is only an example,
+// and is replaced by the finding's detail.
 type Row struct {
 	Kind  Kind
 	Level Level
-	// Delay is how long a trouble must last to be critical. Until then it is a warning, and is not sent.
+	// Delay is how long a trouble must last to be critical. Until then it is a warning, and is not sent to webhooks.
 	Delay  time.Duration
-	Causes []Kind // the kinds that can explain it, the likeliest first
-	Key    string // the template of Trouble.Key; empty: the kind and the subject
-	Note   bool   // hosts report it as an api.Note
+	Causes []Kind // the kinds of trouble that can cause this one, the likeliest first
+	Key    string // template for Trouble.Key; if empty, the key is "KIND/SUBJECT"
+	Note   bool   // hosts report this kind about themselves, as an api.Note
 
 	Text string
 	// Advice and Command are the remedy, unless the finding has a better one.
@@ -134,7 +134,7 @@ var (
 	appFailureCauses  = append([]Kind{AppDown, JobFails}, hostFailureCauses...)
 )
 
-// Table has a row for each kind. Troubles of one level are listed in its order.
+// Table has a row for each kind of trouble. Troubles of the same level are listed in the order of these rows.
 var Table = []Row{
 	{Kind: AgentSilent, Level: Critical, Text: "The agent does not answer.", Advice: "Apps run on without it. This view goes on when the agent is back."},
 	{Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{ answers}.", Advice: "Bring the voters back. This host's own copies:", Command: "status --local"},

@@ -10,7 +10,7 @@ import (
 func downApps(apps []topology.AppStatus) map[string]*topology.AppStatus {
 	down := map[string]*topology.AppStatus{}
 	for i, st := range apps {
-		if st.Ready == 0 && !IsJob(st) && !st.AllDone() && (copiesLevel(st) != Well || st.State == topology.AppStopped || st.Want == 0) {
+		if st.Ready == 0 && !IsJob(st) && !st.AllDone() && (troubleLevelFromCopies(st) != Well || st.State == topology.AppStopped || st.Want == 0) {
 			down[st.App] = &apps[i]
 		}
 	}
@@ -23,14 +23,14 @@ func (f finder) Needs(st topology.AppStatus) string {
 	return text
 }
 
-// maxChain limits the apps in the dependency chain that one sentence names.
+// maxChain is the maximum number of dependencies that one sentence names in a chain.
 const maxChain = 4
 
-// followDependencies follows the chain of the app's dependencies that are down. It returns the phrase for Needs, and
-// the last app of the chain.
+// followDependencies follows the chain of the app's dependencies that are down. It returns a phrase such as "needs db, which
+// is down", and the last app of the chain.
 func (f finder) followDependencies(st topology.AppStatus) (text string, root topology.AppStatus) {
 	chain := []string{st.App}
-	for len(chain) <= maxChain && !hasOwnCause(st) {
+	for len(chain) <= maxChain && !isDownRegardlessOfDeps(st) {
 		i := slices.IndexFunc(st.Needs, func(app string) bool { return f.down[app] != nil && !slices.Contains(chain, app) })
 		if i < 0 {
 			break
@@ -42,31 +42,31 @@ func (f finder) followDependencies(st topology.AppStatus) (text string, root top
 	switch {
 	case len(chain) == 1:
 		return "", st
-	case copiesLevel(st) == Well:
+	case troubleLevelFromCopies(st) == Well:
 		return text + "is stopped", st
 	}
 	return text + "is down", st
 }
 
-// withDependencyCause gives a finding the cause and the remedy of the dependency that is down, if the app has one.
+// withDependencyCause replaces the reason and the remedy of t with those of a dependency of the app, if one is down.
 func (f finder) withDependencyCause(st topology.AppStatus, t finding) finding {
 	text, last := f.followDependencies(st)
 	if text == "" {
-		if len(st.Notes) > 0 && !hasOwnCause(st) {
+		if len(st.Notes) > 0 && !isDownRegardlessOfDeps(st) {
 			t.why = phrase.Sentences(t.why, st.Notes[0]+".")
 		}
 		return t
 	}
-	t.why, t.remedy, t.suspects = "It "+text+".", startRemedy(last), []subject{{app: last.App}}
-	if own := f.findOwnTroubles(last); len(own) > 0 && copiesLevel(last) != Well {
+	t.why, t.remedy, t.suspects = "It "+text+".", remedyForStoppedApp(last), []subject{{app: last.App}}
+	if own := f.findOwnTroubles(last); len(own) > 0 && troubleLevelFromCopies(last) != Well {
 		root := own[len(own)-1]
 		t.why, t.remedy = phrase.Sentences(t.why, root.why), root.effectiveRemedy()
 	}
 	return t
 }
 
-// hasOwnCause reports whether an app would be down even if all others were well.
-func hasOwnCause(st topology.AppStatus) bool {
+// isDownRegardlessOfDeps reports whether an app would be down even if all its dependencies were healthy.
+func isDownRegardlessOfDeps(st topology.AppStatus) bool {
 	return st.State == topology.AppStopped || st.AwaitedJob != "" || !IsJob(st) &&
 		!slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool {
 			return c.NoPlace == "" && c.State != topology.CopyLost && c.State != topology.CopyFetching

@@ -40,7 +40,7 @@ func (f finder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy
 	case c.State == topology.CopyPending:
 		return newRemedy(seeWhyAdvice, "why", st.App)
 	}
-	return exitRemedy(st.App, c)
+	return remedyForExitedCopy(st.App, c)
 }
 
 // recoveryRemedy returns the remedy for a copy that waits for the host with its data (its home). It returns nil if
@@ -63,7 +63,7 @@ func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *re
 	case known.Client:
 		known.Host = f.leastLoadedHost()
 	}
-	if known.Home != "" && st.ServiceName != "" && f.movesWithProject(st, known.Home) {
+	if known.Home != "" && st.ServiceName != "" && f.projectHasOtherDataOnHost(st, known.Home) {
 		known.Project = st.Set
 	}
 
@@ -78,7 +78,7 @@ func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *re
 // RemediesOf returns the facts from an app's status that decide how a copy can start without the host that has its data.
 func RemediesOf(st topology.AppStatus, d topology.CopyData) topology.Remedies {
 	r := topology.Remedies{Client: d.Client, Rejoins: st.HasQuorum()}
-	_ = r.Copy.UnmarshalText([]byte(d.Copy)) // the leader wrote the text, so it parses
+	_ = r.Copy.UnmarshalText([]byte(d.Copy)) // cannot fail: the leader formatted this copy id
 	if !d.Missing {
 		r.Home = d.Host
 	}
@@ -104,8 +104,8 @@ func addHostRemedy(lost string, members ...string) *remedy {
 	return newRemedy("If host "+lost+" does not come back, add a host for "+phrase.List(members)+":", "add", "NEW-HOST")
 }
 
-// lostHostRemedy returns the best remedy for a lost host, or nil to use that of the row. It prefers ways to start
-// an app that is down, because neither a removal of the host nor a replacement of members does that.
+// lostHostRemedy returns the best remedy for a lost host, or nil to use the default in Table. It prefers a remedy that
+// starts an app that is down, because neither removing the host nor replacing cluster members would start that app.
 func (f finder) lostHostRemedy(host string) *remedy {
 	for _, st := range f.in.Apps {
 		for _, c := range st.Copies {
@@ -114,12 +114,12 @@ func (f finder) lostHostRemedy(host string) *remedy {
 			}
 		}
 	}
-	return f.replaceRemedy(host)
+	return f.replaceMembersRemedy(host)
 }
 
-// replaceRemedy returns the remedy for a lost host that has members of clustered apps, which can get their data from
+// replaceMembersRemedy returns the remedy for a lost host that has members of clustered apps, which can get their data from
 // their peers. It returns nil if the host has none.
-func (f finder) replaceRemedy(host string) *remedy {
+func (f finder) replaceMembersRemedy(host string) *remedy {
 	var members, homeless []string
 	for _, st := range f.in.Apps {
 		for _, d := range st.Data {
@@ -142,9 +142,9 @@ func (f finder) replaceRemedy(host string) *remedy {
 		phrase.Plural(len(members), "its", "their")+" peers:", "remove", host, "--force", "--replace")
 }
 
-// rollbackName returns the argument of ganglion rollback for the app's last release: the app's name, or "PROJECT/" if
+// appOrProjectToRollBack returns the argument of ganglion rollback for the app's last release: the app's name, or "PROJECT/" if
 // other apps of its project were updated together with it.
-func (f finder) rollbackName(st topology.AppStatus) string {
+func (f finder) appOrProjectToRollBack(st topology.AppStatus) string {
 	if st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
 		return other.App != st.App && other.Set == st.Set && other.Rollout.Started == st.Rollout.Started
 	}) {
@@ -153,16 +153,17 @@ func (f finder) rollbackName(st topology.AppStatus) string {
 	return st.App
 }
 
-// movesWithProject reports whether another app of a project, outside the group of st, has mirrored data on a host.
-func (f finder) movesWithProject(st topology.AppStatus, host string) bool {
+// projectHasOtherDataOnHost reports whether the whole project should move off the host: another app of st's project, outside st's
+// co-location group, has mirrored data there too.
+func (f finder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
 	return st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
 		together := other.App == st.App || st.Group != nil && slices.Contains(st.Group.Apps, other.App)
 		return other.Set == st.Set && !together && slices.ContainsFunc(other.Data, func(d topology.CopyData) bool { return d.Host == host && d.Mirror != nil })
 	})
 }
 
-// exitRemedy returns the remedy for a copy whose program has ended or fails its checks.
-func exitRemedy(app string, c topology.CopyStatus) *remedy {
+// remedyForExitedCopy returns the remedy for a copy whose program has ended or fails its checks.
+func remedyForExitedCopy(app string, c topology.CopyStatus) *remedy {
 	switch {
 	case c.OutOfMemory && c.MemoryLimit > 0:
 		return newRemedy("Raise resources.memory or memory_limit, or let the program use less. Its declaration:", "show", app)
@@ -172,8 +173,8 @@ func exitRemedy(app string, c topology.CopyStatus) *remedy {
 	return newRemedy("Read its output:", "logs", c.ID)
 }
 
-// startRemedy returns the remedy for an app of which a user has stopped or removed all copies.
-func startRemedy(st topology.AppStatus) *remedy {
+// remedyForStoppedApp returns the remedy for an app of which a user has stopped or removed all copies.
+func remedyForStoppedApp(st topology.AppStatus) *remedy {
 	if st.State != topology.AppStopped && len(st.Copies) == 0 {
 		return newRemedy("Give it a copy:", "scale", st.App, "1")
 	}

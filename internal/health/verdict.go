@@ -25,10 +25,10 @@ type Verdict struct {
 type finder struct {
 	in   Input
 	now  time.Time
-	down map[string]*topology.AppStatus // the apps that serve nothing
+	down map[string]*topology.AppStatus // the apps that are down or stopped, by name
 }
 
-// Find returns the verdict on a mesh.
+// Find detects all troubles of a mesh, and groups them by root cause.
 func Find(in Input, now time.Time) Verdict {
 	v := Verdict{finder: finder{in, now, downApps(in.Apps)}, byApp: map[string][]Trouble{}, byHost: map[string][]Trouble{}}
 	found := v.findAll()
@@ -45,7 +45,7 @@ func Find(in Input, now time.Time) Verdict {
 	for i, cause := range causes {
 		if t := &v.All[i]; cause != i {
 			if t.Cause = v.All[cause].Text; found[cause].kind == Maintenance && t.Level == Warning {
-				t.Level = Notice // it ends by itself
+				t.Level = Notice // a warning caused by maintenance ends by itself
 			}
 			effects[cause] = append(effects[cause], *t)
 		}
@@ -79,7 +79,7 @@ func (f finder) findAll() []finding {
 	if f.in.Fault != nil {
 		return all
 	}
-	all = slices.Concat(all, f.findNoIngress(), f.findUnheldAddresses(), f.findGateAndFreeze(), f.findHeldLivePrograms(), f.findLateChores(), f.findFailingNotifies(), f.findExpiringTokens(), f.findConnectionLimits())
+	all = slices.Concat(all, f.findNoIngress(), f.findUnassignedFloatingIPs(), f.findFailureGateAndFreeze(), f.findHeldLivePrograms(), f.findLateBackupChores(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findConnectionLimits())
 	for _, st := range f.in.Apps {
 		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findUnselectedPorts(st), f.findFailingRequests(st), f.findCertificateTroubles(st), f.findDataTroubles(st), f.findNotices(st))...)
 		all = append(all, slices.Concat(f.findUnreachable(st), f.findEjectedCopies(st), f.findCrashLoops(st), f.findQuorumOnOneHost(st), f.findFailingJob(st), f.findStaleAppCertificates(st), f.findUnwritableData(st))...)
@@ -87,7 +87,7 @@ func (f finder) findAll() []finding {
 	return all
 }
 
-// findCauses returns the index of the root cause of each finding, which may be its own.
+// findCauses returns, for each finding, the index of its root cause. A finding with no other cause gets its own index.
 func findCauses(found []finding) []int {
 	type key struct {
 		Kind
@@ -112,7 +112,7 @@ func findCauses(found []finding) []int {
 		suspects := slices.Concat(f.suspects, hostSubjects(f.hosts...), []subject{{}})
 		for _, kind := range f.row().Causes {
 			for _, s := range suspects {
-				if cause, ok := index[key{kind, s}]; ok && causes[i] == i && root(cause) != i { // the last condition prevents a cycle, since apps may need each other
+				if cause, ok := index[key{kind, s}]; ok && causes[i] == i && root(cause) != i { // the root check prevents a cycle, since apps may depend on each other
 					causes[i] = cause
 				}
 			}
@@ -176,11 +176,11 @@ func isRouted(st topology.AppStatus) bool {
 	return len(st.Routes) > 0 && st.State != topology.AppStopped
 }
 
-// AppLevel returns how urgently an app needs a person's attention. An app with only notices is Well. Without a leader,
-// the level is judged by the app's copies alone.
+// AppLevel returns how urgently an app needs a person's attention. Notices are ignored. Without a leader, the level is
+// judged by the app's copies alone.
 func (v Verdict) AppLevel(st topology.AppStatus) Level {
 	if v.in.Fault != nil {
-		return copiesLevel(st)
+		return troubleLevelFromCopies(st)
 	}
 	return worstAboveNotice(v.OfApp(st))
 }
@@ -188,7 +188,7 @@ func (v Verdict) AppLevel(st topology.AppStatus) Level {
 // OfHost returns the troubles of a host, with their effects. The worst comes first.
 func (v Verdict) OfHost(name string) []Trouble { return sortByLevel(slices.Clone(v.byHost[name])) }
 
-// HostLevel returns how urgently a host needs a person's attention. A host with only notices is Well.
+// HostLevel returns how urgently a host needs a person's attention. Notices are ignored.
 func (v Verdict) HostLevel(name string) Level { return worstAboveNotice(v.byHost[name]) }
 
 func worstAboveNotice(list []Trouble) Level {
@@ -200,8 +200,8 @@ func worstAboveNotice(list []Trouble) Level {
 
 // Reason returns the explanation that a list of apps shows beside the state of an app.
 func (v Verdict) Reason(st topology.AppStatus) string {
-	needs, own := v.Needs(st), ownReason(st)
-	if list := v.OfApp(st); copiesLevel(st) == Well && worstAboveNotice(list) != Well && (own == "" || list[0].Level == Critical) {
+	needs, own := v.Needs(st), appStateReason(st)
+	if list := v.OfApp(st); troubleLevelFromCopies(st) == Well && worstAboveNotice(list) != Well && (own == "" || list[0].Level == Critical) {
 		own = phrase.Sentences(list[0].Text, list[0].Why)
 	}
 	if needs == "" || own == "" {
@@ -210,14 +210,14 @@ func (v Verdict) Reason(st topology.AppStatus) string {
 	return needs + "; " + own
 }
 
-// ownReason returns the reason of a halted rollout, or else that of the first unready copy. For a
+// appStateReason returns the reason of a halted rollout, or else that of the first unready copy. For a
 // steady job it says how the last run ended, and when the next is due.
-func ownReason(st topology.AppStatus) string {
+func appStateReason(st topology.AppStatus) string {
 	switch st.State {
 	case topology.AppStopped:
 		return ""
 	case topology.AppSteady, topology.AppHeld:
-		return cmp.Or(st.Why, liveReason(st.Live))
+		return cmp.Or(st.Why, liveProgramStatusText(st.Live))
 	}
 	for _, c := range st.Copies {
 		if !c.Ready && !c.Done && c.Why != "" {
