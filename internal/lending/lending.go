@@ -1,5 +1,5 @@
-// Package lending recognises the apps of a Compose project that keep a named volume only for other services. Package
-// compose declares such apps, and updates and rollbacks must not start them as services.
+// Package lending recognises the apps of a Compose project that own a named volume only so that other services can mount it.
+// Package compose declares such apps. Updates and rollbacks must not start them as services.
 package lending
 
 import (
@@ -10,13 +10,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Dir is where an app mounts, read-only, the volumes that it keeps only for other apps.
+// Dir is the directory in which an app mounts, read-only, the volumes that it owns only so that other apps can use them.
 const Dir = "/.ganglion/volumes"
 
-// IsOnlyLent reports whether the app of a volume keeps it only for other apps.
+// IsOnlyLent reports whether the app that owns v does not use it, and keeps it only for other apps to mount.
 func IsOnlyLent(v intent.Volume) bool { return path.Dir(v.Path) == Dir }
 
-// IsRetired reports whether an app has lost its service, and stays without copies only to lend its volumes.
+// IsRetired reports whether an app's Compose service is gone, and the app remains, with no copies, only so that other apps
+// can mount its volumes.
 func IsRetired(a intent.App) bool {
 	return a.Copies() == 0 && a.Run.Network == intent.NetworkNone && slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), IsOnlyLent)
 }
