@@ -11,7 +11,8 @@ func Text(s string) string {
 	return s
 }
 
-// To returns the first most bytes of s as valid UTF-8, with an ellipsis. A shorter s stays as it is.
+// To truncates s to the given number of bytes, keeping it valid UTF-8, and appends an ellipsis. A string that fits is
+// returned unchanged.
 func To(s string, most int) string {
 	if len(s) > most {
 		return strings.ToValidUTF8(s[:most], "") + "…"

@@ -33,7 +33,8 @@ func replaceViaTempFile(path string, data []byte, mode fs.FileMode) error {
 	return writeAndRename(f, path, data)
 }
 
-// ReplacePrivate is Replace for a file of mode 0600 that several processes may write at once. It uses no spare file.
+// ReplacePrivate atomically writes a file of mode 0600. Unlike Replace, it may be called by several processes at once, and
+// does not fall back to a spare file on a full disk.
 func ReplacePrivate(path string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if cause := errors.Unwrap(err); errors.Is(err, fs.ErrNotExist) { // the temporary name means nothing to a user
@@ -56,8 +57,8 @@ func writeAndRename(f *os.File, path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// Swap is Replace without a flush. The change is atomic if the process crashes. After a
-// loss of power the file may hold anything.
+// Swap is like Replace, but does not flush to disk. The change is atomic if the process crashes. After a loss of power the
+// file may hold anything.
 func Swap(path string, data []byte, mode fs.FileMode) error {
 	tmp := path + ".new"
 	err := os.WriteFile(tmp, data, mode)
@@ -80,8 +81,8 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// RemoveBlank removes a file that is empty or holds only zero bytes, as a loss of power leaves one
-// that was not flushed.
+// RemoveBlank removes the file at path if it is empty or holds only zero bytes. A loss of power can leave an unflushed file
+// in that state.
 func RemoveBlank(path string) error {
 	b, err := os.ReadFile(path)
 	if err != nil || slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {

@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// SpareDir is the name of the directory of spare files, which reserve disk space for the files below its parent; see Provide.
+// SpareDir is the name of the subdirectory that holds spare files. These reserve disk space so that the files below its
+// parent directory can be rewritten on a full disk; see Provide.
 const SpareDir = "spare"
 
 // The reasons why a file system refuses writes.
@@ -36,7 +37,7 @@ func Refusal(err error) string {
 	return ""
 }
 
-// LacksSpace reports whether why, a result of Refusal, can be fixed by removing files.
+// LacksSpace reports whether a reason returned by Refusal can be fixed by removing files.
 func LacksSpace(why string) bool { return why == Full || why == OverQuota || why == NoInodes }
 
 // isOutOfSpace reports whether a write failed only for lack of blocks or inodes.

@@ -65,7 +65,8 @@ func readSpareDir(dir string) (entries []fs.DirEntry, ok bool) {
 	return entries, err == nil && !foreign
 }
 
-// createSpareFile makes one spare file. A used one is removed first, because it holds another file's content.
+// createSpareFile ensures that a spare file of that size exists at path. A spare file that has been used is recreated,
+// because it holds another file's old content.
 func createSpareFile(path string, size int64) error {
 	if info, err := os.Lstat(path); err == nil && info.Size() == size && allocatedBytes(info) >= size {
 		return nil
@@ -175,7 +176,7 @@ func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush 
 	}
 
 	err = unix.Renameat2(unix.AT_FDCWD, spare, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE)
-	if err != nil { // there is nothing at path yet, or the file system cannot exchange
+	if err != nil { // path does not exist yet, or the file system lacks RENAME_EXCHANGE
 		err = os.Rename(spare, path)
 	}
 	if err == nil && flush {
@@ -184,8 +185,8 @@ func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush 
 	return err == nil, err
 }
 
-// Recycle removes a file. If a spare file was used up, the removed file replaces it, so that a full disk can take a new
-// file afterwards.
+// Recycle removes the file at path. If a spare file is missing, it renames the file into the spare directory in its place,
+// so that a new file can still be written on a full disk.
 func Recycle(path string) error {
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		entries, ok := readSpareDir(filepath.Join(dir, SpareDir))
@@ -232,8 +233,8 @@ func spareFileCount() (n int) {
 	return n
 }
 
-// Reserve allocates disk blocks for the file at path and for more bytes of growth, without changing the file's size. It
-// does nothing if there is no such file, or if the file system cannot do it.
+// Reserve preallocates disk blocks so that the file at path can grow by the given number of bytes. The file's size does not
+// change. It does nothing if there is no such file, or if the file system cannot preallocate.
 func Reserve(path string, more int64) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {

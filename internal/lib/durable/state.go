@@ -29,14 +29,13 @@ func (e *LaterFormatError) Error() string {
 	return fmt.Sprintf("format %d was written by a later release, this release reads up to format %d; install the later release again", e.Format, e.Known)
 }
 
-// headerForm matches the header, which is the first member of an encoded JSON object. Its name ends in the format
-// number, and its value is the checksum of that number and of all that follows. Code that ignores unknown members can
-// still read such an object, and so can code that expects a map from names or copies to numbers.
+// headerForm matches the header "_format/N":CHECKSUM, which is the first member of an encoded JSON object. N is the format
+// number, and the checksum covers N and the rest of the object. The header has this shape so that code that does not know it
+// can still decode the object: as a struct, or as a map from names or copy ids to numbers.
 var headerForm = lazyregexp.New(`^\{"_format/([0-9]{1,9})":([0-9]{1,10})([,}])`)
 
-// Marshal encodes v as JSON with a format number. An object gets a header with the format number and a checksum. A list
-// cannot have a header: it is always of format 1, and its entries have to be checked in another way if a wrong one
-// would do harm.
+// Marshal encodes v as JSON. An object gets a header with the format number and a checksum. A list cannot have a header, so
+// it is always of format 1 and has no checksum: if a damaged entry would do harm, the caller must validate the entries.
 func Marshal(format int, v any) ([]byte, error) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -58,16 +57,15 @@ func Marshal(format int, v any) ([]byte, error) {
 	return fmt.Appendf(nil, `{"_format/%s":%d%s`, number, checksum(number, rest), rest), nil
 }
 
-// checksum returns the CRC-32C of the format number and the rest of an object. It is never 0, which some maps do not
-// accept as a value.
+// checksum returns the CRC-32C of the format number and the rest of an object. It never returns 0, because some readers
+// decode the header as a map entry and reject that value.
 func checksum(formatNumber string, rest []byte) uint32 {
 	sum := crc32.Update(0, crc32.MakeTable(crc32.Castagnoli), []byte(formatNumber))
 	return max(1, crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), rest))
 }
 
-// Unmarshal decodes the output of Marshal into v, in any format up to known. JSON without
-// a header is of format 1. On an error, which is ErrDamaged or a LaterFormatError, v is
-// unchanged.
+// Unmarshal decodes the output of Marshal into v. The argument known is the highest format number that the caller can read.
+// JSON without a header is of format 1. On an error, which is ErrDamaged or a LaterFormatError, v is unchanged.
 func Unmarshal[T any](data []byte, known int, v *T) error {
 	if m := headerForm().FindSubmatchIndex(data); m != nil {
 		number, rest := string(data[m[2]:m[3]]), data[m[6]:]
@@ -90,8 +88,8 @@ func Unmarshal[T any](data []byte, known int, v *T) error {
 	return nil
 }
 
-// Read decodes the file at path into v, in any format up to known. If there is no
-// such file v is unchanged.
+// Read decodes the file at path into v. The argument known is the highest format number that the caller can read. If there
+// is no such file, v is unchanged.
 func Read[T any](path string, known int, v *T) error {
 	data, err := os.ReadFile(path)
 	switch {
@@ -108,8 +106,8 @@ func Read[T any](path string, known int, v *T) error {
 	return nil
 }
 
-// ReadOrSetAside is like Read, for a file that can be lost. It moves a damaged file aside, leaves v unchanged, and logs
-// one line. That line ends with the text in `then`, which states the consequence of losing the file.
+// ReadOrSetAside is like Read, for a file that the caller can do without. It moves a damaged file aside, leaves v unchanged,
+// and logs one line. The last argument is text for that line, and states the consequence of losing the file.
 func ReadOrSetAside[T any](path string, known int, v *T, log *slog.Logger, then string) error {
 	err := Read(path, known, v)
 	if !errors.Is(err, ErrDamaged) {
@@ -118,8 +116,8 @@ func ReadOrSetAside[T any](path string, known int, v *T, log *slog.Logger, then 
 	return SetAside(path, err, log, then)
 }
 
-// SetAside renames a damaged file by appending DamagedSuffix, replacing an earlier such file. It logs one line with
-// cause, which ends with then, the consequence of losing the file.
+// SetAside renames a damaged file by appending DamagedSuffix, replacing an earlier such file, and logs one line with the
+// cause. The last argument is text for that line, and states the consequence of losing the file.
 func SetAside(path string, cause error, log *slog.Logger, then string) error {
 	if err := os.Rename(path, path+DamagedSuffix); err != nil {
 		return fmt.Errorf("%w; move it aside: %w", cause, err)

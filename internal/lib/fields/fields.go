@@ -1,6 +1,6 @@
-// Package fields reads the description of the fields of declarations from their struct tags.
+// Package fields parses the struct tags that describe the fields of declarations.
 //
-// A field has its JSON name as its key. The tag hcl:"KEY,OPTION,…" gives another key, and options:
+// By default, a field's key in HCL is its JSON name. The tag hcl:"KEY,OPTION,…" sets another key, and these options:
 //
 //	label    the field is the label of its block
 //	derived  it has no key: apply or another attribute sets it
@@ -22,14 +22,14 @@ import (
 type Field struct {
 	Index int
 	Key   string // the name in an HCL file
-	Path  string // in JSON, and in the paths of problems
+	Path  string // the field's name in JSON, and in the field paths of validation errors
 	// Block is the struct type of the block or blocks that the field holds. It is nil for an attribute.
 	Block reflect.Type
 
 	Label, Derived, NonZero, Expr, Keyed, Image bool
 }
 
-var fieldsByType sync.Map // []Field by reflect.Type
+var fieldsByType sync.Map // cache from reflect.Type to []Field
 
 // Of returns the fields of a struct in their order. The caller must not change them.
 func Of(t reflect.Type) []Field {

@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// Command returns the command of a helper that may outlive the agent. It has a session of its own,
-// no environment, and keeps no directory busy.
+// Command returns the command for a helper process that may outlive the agent. The process has its own session and an empty
+// environment, and runs in / so that it keeps no other directory busy.
 func Command(argv []string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Setsid: true}

@@ -1,4 +1,4 @@
-// Package hostconfig has the rules for the keys that agent.hcl and a host block share.
+// Package hostconfig validates the host settings that can be written both in agent.hcl and in a declared host block.
 package hostconfig
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Limits of the keys.
+// Limits on the values of host settings.
 const (
 	MaxPaths      = 64
 	MinStreamAge  = time.Minute
@@ -76,8 +76,8 @@ func CheckRepairs(repairs []string) error {
 // IsCommand reports whether an entry of local_repairs is a command line, and not a unit.
 func IsCommand(entry string) bool { return path.IsAbs(strings.TrimSpace(entry)) }
 
-// RepairsCommand reports whether local_repairs has a command with exactly these words. Matching only the program would
-// allow any arguments.
+// RepairsCommand reports whether the setting local_repairs lists exactly the command line argv. It compares the arguments
+// too, because matching only the program would allow any arguments.
 func RepairsCommand(repairs, argv []string) bool {
 	return slices.ContainsFunc(repairs, func(entry string) bool { return slices.Equal(strings.Fields(entry), argv) })
 }
@@ -110,7 +110,7 @@ func CheckPaths(paths []string) error {
 	return nil
 }
 
-// HTTPPort validates the address in http, and returns its port.
+// HTTPPort validates the listen address of the setting "http", and returns its port.
 func HTTPPort(addr string) (int, error) {
 	full := addr
 	if strings.HasPrefix(addr, ":") {
@@ -126,12 +126,12 @@ func HTTPPort(addr string) (int, error) {
 // Source says where a host's settings may come from: agent.hcl, and perhaps host blocks. The zero value means agent.hcl
 // alone.
 type Source struct {
-	Blocks bool     // allow_host_blocks
+	Blocks bool     // host blocks may configure this host (allow_host_blocks)
 	Own    []string // the keys that agent.hcl sets
 }
 
-// Advice tells a user how to set a key to value, which is HCL text, on this host. block is the label for a host block:
-// a host's name, or "*".
+// Advice returns instructions for a user on how to set a configuration key on this host. The value is HCL text. The argument
+// block is the label of the suggested host block: a host's name, or "*".
 func (s Source) Advice(block, key, value string) string {
 	line := key + " = " + value
 	edit := "write " + line + " into the host's /etc/ganglion/agent.hcl, and restart its agent"

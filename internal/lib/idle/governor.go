@@ -3,31 +3,31 @@ package idle
 import "time"
 
 const (
-	// burst is the CPU time after which a process that is limited to one processor is sampled early.
+	// burst is how much CPU time the process may use with GOMAXPROCS=1 before its load is sampled ahead of schedule.
 	burst = 10 * time.Millisecond
 	// sampleEvery is the usual time between two samples.
 	sampleEvery = 5 * time.Second
 
-	busyFrom  = 0.1  // the share of a core during a burst from which the process is busy
-	idleBelow = 0.02 // the share of a core between two regular samples below which it is idle
+	busyFrom  = 0.1  // the process is busy if it uses at least this fraction of a core during a burst
+	idleBelow = 0.02 // the process is idle if it uses less than this fraction of a core between samples
 )
 
 // sample is the state of the process and its host at one moment.
 type sample struct {
 	at  time.Time
-	cpu time.Duration // used by the process since its start
-	// hostBusy is set if the host has no free core. Go holds a processor until a forked child has executed its program,
-	// so a child that waits for a core would stall a process that has only one.
+	cpu time.Duration // total CPU time that the process has used since it started
+	// hostBusy is set if the host has no free core. GOMAXPROCS=1 is then unsafe: a fork occupies a Go processor until the
+	// child has called exec, so a child that waits for a core would stall the whole process.
 	hostBusy bool
 }
 
-// governor decides from samples of CPU time whether GOMAXPROCS can be 1. It has no side effects.
-type governor struct {
+// maxProcsGovernor decides from samples of CPU time whether GOMAXPROCS can be 1. It has no side effects.
+type maxProcsGovernor struct {
 	oneProcessor bool
 	last         sample
 }
 
-func (g *governor) step(s sample) {
+func (g *maxProcsGovernor) step(s sample) {
 	used, took := s.cpu-g.last.cpu, s.at.Sub(g.last.at)
 	share := used.Seconds() / took.Seconds()
 	switch {

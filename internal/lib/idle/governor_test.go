@@ -20,7 +20,7 @@ func TestGovernor(t *testing.T) {
 		"moderate work changes nothing": {{took: sampleEvery, used: 250 * ms}, calm, {took: 200 * ms, used: burst, one: true}},
 		"a crowded host":                {calm, {took: sampleEvery, crowded: true}, {took: sampleEvery, crowded: true}, calm},
 	} {
-		var g governor
+		var g maxProcsGovernor
 		for i, s := range steps {
 			g.step(sample{at: g.last.at.Add(s.took), cpu: g.last.cpu + s.used, hostBusy: s.crowded})
 			if g.oneProcessor != s.one {

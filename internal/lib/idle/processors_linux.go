@@ -14,9 +14,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// LimitProcessors sets GOMAXPROCS to 1 while the process is idle, until ctx ends. With more, the
-// runtime wakes a second thread at each wake-up, to look for work that is not there. A burst of
-// work gets all processors back within 20 ms of CPU time. GOMAXPROCS in the environment turns this off.
+// LimitProcessors sets GOMAXPROCS to 1 while the process is idle, until ctx ends. With a higher value, the runtime wakes a
+// second thread at each wake-up, which finds no work. A burst of work restores the default within 20 ms of CPU time.
+// LimitProcessors does nothing if GOMAXPROCS is set in the environment.
 func LimitProcessors(ctx context.Context) error {
 	if os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
 		return nil
@@ -32,7 +32,7 @@ func limitProcessors(ctx context.Context, hostBusy func() bool) error {
 	defer timer.close()
 	defer runtime.SetDefaultGOMAXPROCS()
 
-	g := governor{last: sample{at: time.Now(), cpu: cpuTime()}}
+	g := maxProcsGovernor{last: sample{at: time.Now(), cpu: cpuTime()}}
 	for {
 		select {
 		case <-ctx.Done():
@@ -70,8 +70,8 @@ func isHostBusy() bool {
 	return unix.Sysinfo(&info) != nil || int(info.Loads[0]>>unix.SI_LOAD_SHIFT) >= runtime.NumCPU()
 }
 
-// cpuTimer runs on the CPU time of this process, and so never wakes an idle one. Children do not
-// inherit it.
+// cpuTimer is a timer that counts the CPU time of this process, so it never fires while the process is idle. Child processes
+// do not inherit it.
 type cpuTimer struct {
 	id    int32
 	fired chan os.Signal
@@ -82,7 +82,7 @@ func newCPUTimer() (*cpuTimer, error) {
 	if _, _, errno := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_PROCESS_CPUTIME_ID, 0, uintptr(unsafe.Pointer(&t.id))); errno != 0 {
 		return nil, fmt.Errorf("create a timer of CPU time: %w", errno)
 	}
-	signal.Notify(t.fired, unix.SIGALRM) // the default signal of such a timer
+	signal.Notify(t.fired, unix.SIGALRM) // timer_create(2) sends SIGALRM by default
 	return t, nil
 }
 

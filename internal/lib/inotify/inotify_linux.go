@@ -12,9 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watcher is one inotify instance in the runtime's poller: a waiting reader costs no
-// thread. Read and More each allow one goroutine at a time. The other methods are safe for
-// concurrent use.
+// Watcher is one inotify instance. It uses the Go runtime's poller, so a waiting reader blocks no thread. The methods Read
+// and More may each be called by only one goroutine at a time. The other methods are safe for concurrent use.
 type Watcher struct {
 	f       *os.File
 	buf     [16 << 10]byte
@@ -87,7 +86,7 @@ func (n *Watcher) Read() ([]Event, error) {
 	return parseEvents(n.buf[:k])
 }
 
-// Wait returns when events are queued, and leaves them for More. It fails after Close.
+// Wait blocks until events are queued, but does not consume them: call Watcher.More for that. It fails after Close.
 func (n *Watcher) Wait() error {
 	raw, err := n.f.SyscallConn()
 	if err != nil {
@@ -116,9 +115,9 @@ func (n *Watcher) Close() { n.f.Close() }
 
 // Event is one event of inotify.
 type Event struct {
-	Watch int32 // as returned by Add
+	Watch int32 // the watch descriptor, as returned by Watcher.Add
 	Mask  uint32
-	Name  string // within a watched directory
+	Name  string // name of the affected file, if the watch is on its directory
 }
 
 // parseEvents decodes inotify's output: a header of 16 bytes and a padded name for each event.

@@ -9,10 +9,10 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 )
 
-// The bounds of a result.
+// Limits on the size of a diff.
 const (
 	MaxLines = 60
-	maxWidth = 200 // characters
+	maxWidth = 200 // maximum length of a line, in characters
 )
 
 // Lines returns the hunks of a unified diff, cut to MaxLines. The lines are not escaped.
@@ -21,7 +21,7 @@ func Lines(before, after string) []string {
 	if len(lines) < 3 {
 		return nil
 	}
-	lines = lines[2 : len(lines)-1] // without the names
+	lines = lines[2 : len(lines)-1] // drop the two header lines with file names, and the empty last line
 	if before == "" || after == "" {
 		lines = slices.DeleteFunc(lines, func(line string) bool { return !strings.HasPrefix(line, "+") && !strings.HasPrefix(line, "-") })
 	}

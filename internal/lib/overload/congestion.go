@@ -6,32 +6,33 @@ import (
 )
 
 const (
-	// congestedFrom is the duration of a TLS handshake from which the slowdown is 2. Each doubling of it doubles the
-	// slowdown again.
+	// congestedFrom is the TLS handshake duration at which the slowdown factor becomes 2. Each doubling of the duration
+	// doubles the factor again.
 	congestedFrom = time.Second
 	// maxCongestion is the highest slowdown that other hosts can cause.
 	maxCongestion = 8
 	// congestionHalfLife is the time after which the slowdown from congestion halves. It covers the pause between two
 	// retries.
 	congestionHalfLife = 10 * time.Second
-	// shortTerm is the length of a leader's term below which a new election counts as congestion.
+	// shortTerm is the shortest normal time between two leader elections. An election that follows sooner counts as
+	// congestion.
 	shortTerm = 30 * time.Second
 )
 
-// congestion is the slowdown that follows from other hosts being slow. It is needed because, where hosts share
-// processors, the timers of lightly loaded hosts stay punctual while the voters starve.
+// congestion tracks the slowdown factor caused by slow other hosts. The host's own timers cannot show this: where hosts
+// share CPUs, a lightly loaded host's timers fire on time even while the voters starve.
 type congestion struct {
 	mu      sync.Mutex
 	factor  int
 	since   time.Time
-	elected time.Time // when the last leader became known
+	elected time.Time // when this host learned of the latest leader
 }
 
 // recordHandshake records the duration of a TLS handshake that ended at now. It reports whether the slowdown has risen.
 func (c *congestion) recordHandshake(took time.Duration, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.raise(slowdownFor(took, congestedFrom, maxCongestion), now)
+	return c.raiseSlowdownTo(slowdownFor(took, congestedFrom, maxCongestion), now)
 }
 
 // recordElection records that a new leader became known at now. It reports whether the slowdown has risen.
@@ -40,10 +41,10 @@ func (c *congestion) recordElection(now time.Time) bool {
 	defer c.mu.Unlock()
 	last := c.elected
 	c.elected = now
-	return now.Sub(last) < shortTerm && c.raise(maxCongestion, now)
+	return now.Sub(last) < shortTerm && c.raiseSlowdownTo(maxCongestion, now)
 }
 
-func (c *congestion) raise(want int, now time.Time) bool {
+func (c *congestion) raiseSlowdownTo(want int, now time.Time) bool {
 	before := c.factorAt(now)
 	if want >= before {
 		c.factor, c.since = want, now
@@ -61,7 +62,8 @@ func (c *congestion) factorAt(now time.Time) int {
 	return max(1, c.factor>>max(now.Sub(c.since)/congestionHalfLife, 0))
 }
 
-// slowdownFor returns 1 if late is less than from, 2 if it is less than twice that, and so on in powers of two up to most.
+// slowdownFor converts a delay to a slowdown factor: 1 below the given threshold, 2 below twice the threshold, and so on in
+// powers of two up to the given maximum.
 func slowdownFor(late, from time.Duration, most int) int {
 	factor := 1
 	for ; late >= from && factor < most; from *= 2 {

@@ -1,5 +1,5 @@
-// Package overload measures whether this process lacks CPU time, by how late its own timers fire, and whether the
-// voters do, by their handshakes and elections. The result is the slowdown: the factor by which the agent stretches its
+// Package overload detects a lack of CPU time. For this process it measures how late timers fire. For the voters it watches
+// for slow TLS handshakes and frequent elections. The result is the slowdown: the factor by which the agent stretches its
 // periodic work and its timeouts, so that an overloaded mesh does less work.
 package overload
 
@@ -17,27 +17,30 @@ import (
 const MaxSlowdown = 16
 
 const (
-	// lateFrom is the lateness of timers from which the slowdown is 2. Each doubling of it doubles the slowdown again.
+	// lateFrom is the timer delay at which the slowdown factor becomes 2. Each doubling of the delay doubles the factor
+	// again.
 	lateFrom = 50 * time.Millisecond
-	// window is the number of samples whose median counts, so that one pause changes nothing.
+	// window is the number of recent samples of timer delay. Their median is used, so that a single pause has no effect.
 	window = 5
-	// recoverAfter is how long the timers must have been more punctual before the slowdown halves.
+	// recoverAfter is how long timer delays must stay too small for the current slowdown factor before that factor is
+	// halved.
 	recoverAfter = 5 * time.Second
-	// punctual is a lateness. If all samples of the window are below it, no backlog is left, and the slowdown halves
-	// with every sample.
+	// punctual is the delay below which a timer counts as on time. If all recent samples are on time, no backlog is left,
+	// and the slowdown factor halves with every sample.
 	punctual = lateFrom / 5
 
 	calmSampleInterval = 2 * time.Second
 	lateSampleInterval = 500 * time.Millisecond
 )
 
-// Meter holds the slowdown. It is safe for concurrent use; the zero value is ready.
+// Meter measures overload, and holds the resulting slowdown factor. It is safe for concurrent use; the zero value is ready.
 type Meter struct {
 	ownMinusOne atomic.Int32
 	congestion  congestion
 }
 
-// Slowdown returns 1 while timers and voters are punctual, and else a power of two up to MaxSlowdown.
+// Slowdown returns the factor by which to stretch periodic work and timeouts: 1 without overload, and otherwise a power of
+// two up to MaxSlowdown.
 func (m *Meter) Slowdown() int { return max(m.Own(), m.congestion.slowdown(time.Now())) }
 
 // Own returns the slowdown that follows from the lateness of this process's own timers.
@@ -51,9 +54,9 @@ func (m *Meter) Handshake(took time.Duration) bool {
 // Election records a change of the leader, and reports whether the slowdown from congestion has risen.
 func (m *Meter) Election() bool { return m.congestion.recordElection(time.Now()) }
 
-// Run samples the lateness of timers until ctx ends. It calls changed with each new value of Own.
+// Run measures how late timers fire, until ctx ends. It calls the callback whenever the result of Meter.Own changes.
 func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
-	g := governor{slowdown: 1}
+	g := slowdownGovernor{slowdown: 1}
 	for wait := calmSampleInterval; ; {
 		if wait == calmSampleInterval {
 			wait = sleep.Tick(wait)
@@ -63,7 +66,7 @@ func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
 			return
 		}
 
-		runtime.Gosched() // a timer's goroutine runs first; others also wait for the run queue
+		runtime.Gosched() // measure the run queue's delay too, which a goroutine woken by a timer skips
 		now := time.Now()
 		wait = g.step(now.Sub(due), now)
 		if g.slowdown != m.Own() {
@@ -73,16 +76,16 @@ func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
 	}
 }
 
-// governor turns samples of lateness into a slowdown. It is pure.
-type governor struct {
+// slowdownGovernor turns samples of lateness into a slowdown. It is pure.
+type slowdownGovernor struct {
 	slowdown   int
-	samples    [window]time.Duration // the newest first
-	lastNeeded time.Time             // when the slowdown was last needed, or last lowered
+	samples    [window]time.Duration // recent timer delays, the newest first
+	lastNeeded time.Time             // when the delays last justified the slowdown factor, or it was last halved
 }
 
 // step records one sample of lateness, and returns the time until the next. The slowdown rises at once and falls in
 // steps, because the full load would otherwise return before the backlog is gone.
-func (g *governor) step(late time.Duration, now time.Time) time.Duration {
+func (g *slowdownGovernor) step(late time.Duration, now time.Time) time.Duration {
 	copy(g.samples[1:], g.samples[:])
 	g.samples[0] = late
 	median := slices.Sorted(slices.Values(g.samples[:]))[window/2]

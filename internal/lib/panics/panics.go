@@ -19,7 +19,7 @@ import (
 // runtime.Error.
 type Error struct {
 	What  string // the runtime's message, or "panic"
-	Where string // file and line
+	Where string // file and line at which the panic occurred
 	stack string
 }
 
@@ -79,10 +79,11 @@ type Guard struct {
 	Inject func(part string, input any)
 
 	mu    sync.Mutex
-	noted map[string]string // by part
+	noted map[string]string // the current status note of each component, by its name
 }
 
-// Do runs f like Catch, as one unit of work of the named part on input, and passes the result to Report.
+// Do runs f, and returns its panic as an error, which it also passes to Report. The argument part names the calling
+// component, and input is the data that f works on, for the Inject hook.
 func (g *Guard) Do(part string, input any, f func()) error {
 	err := Catch(func() {
 		if g != nil && g.Inject != nil {
@@ -94,8 +95,8 @@ func (g *Guard) Do(part string, input any, f func()) error {
 	return err
 }
 
-// Report records a result of Catch for a part. A new panic is logged, and stays in the host's notes until Report gets
-// nil for the same part.
+// Report records the result of Catch for the named component. A new panic is logged, and stays in the host's status notes
+// until Report is called with nil for that component.
 func (g *Guard) Report(part string, err error) {
 	if g == nil {
 		return
@@ -118,7 +119,7 @@ func (g *Guard) Report(part string, err error) {
 	g.Note("panic in "+part, note)
 }
 
-// The pause before work that has panicked is tried again doubles from FirstRetry to LastRetry.
+// Work that has panicked is retried after a pause, which doubles from FirstRetry up to LastRetry.
 const (
 	FirstRetry = time.Second
 	LastRetry  = time.Minute

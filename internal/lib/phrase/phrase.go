@@ -26,13 +26,13 @@ func List(names []string) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// CompareNames sorts by the alphabet, and by the value of a final number: h2 before h10.
+// CompareNames orders names alphabetically, but compares a trailing number by its value: h2 before h10.
 func CompareNames(a, b string) int {
 	const digits = "0123456789"
 	return cmp.Or(cmp.Compare(strings.TrimRight(a, digits), strings.TrimRight(b, digits)), len(a)-len(b), cmp.Compare(a, b))
 }
 
-// Plural returns one if n is 1, and else many.
+// Plural returns the singular form if n is 1, and the plural form otherwise.
 func Plural(n int, one, many string) string {
 	if n == 1 {
 		return one
@@ -46,8 +46,8 @@ func Count(n int, one, many string) string { return fmt.Sprint(n, " ", Plural(n,
 // Hosts returns host names as the subject of a sentence: "Host h1" or "Hosts h1 and h2".
 func Hosts(names []string) string { return Plural(len(names), "Host ", "Hosts ") + List(names) }
 
-// Sentence gives a reason of the API a capital letter and a full stop. A first word that may be
-// a name, such as "web/0" or "h2", keeps its spelling.
+// Sentence turns a reason string from the API into a sentence, with a capital letter and a full stop. A first word that may
+// be a name, such as "web/0" or "h2", is not capitalized.
 func Sentence(s string) string {
 	if s = strings.Join(strings.Fields(s), " "); s == "" {
 		return ""

@@ -26,7 +26,7 @@ const (
 	Properties = "org.freedesktop.DBus.Properties."
 )
 
-// Answers is the default timeout of a call. A healthy PID 1 answers within milliseconds.
+// Answers is the default timeout of a D-Bus call to systemd. A healthy systemd answers within milliseconds.
 const Answers = 10 * time.Second
 
 // pingInterval is how long Greet waits for an answer from PID 1 before it pings again.
@@ -38,11 +38,12 @@ type Conn struct {
 	// Signals delivers the signals of PID 1 in order. The caller must receive them, or they
 	// pile up in memory.
 	Signals <-chan *dbus.Signal
-	// Line is the handler that feeds Signals. A signal that is delivered to it is queued behind all earlier ones.
+	// Line is the D-Bus handler that feeds the Signals channel. A caller may deliver a signal of its own to it, which is
+	// then queued behind all earlier ones.
 	Line dbus.SignalHandler
 }
 
-// Dial connects to PID 1 at a socket, until ctx ends or the connection is closed.
+// Dial connects to systemd at the given socket. The connection lasts until ctx ends or it is closed.
 func Dial(ctx context.Context, socket string) (Conn, error) {
 	line := dbus.NewSequentialSignalHandler()
 	conn, err := dbus.Dial("unix:path="+socket, dbus.WithSignalHandler(line), dbus.WithContext(ctx))
@@ -108,7 +109,7 @@ func UnitStops(ctx context.Context) (bool, error) {
 
 	var unit dbus.ObjectPath
 	var job struct {
-		ID   uint32 // 0: the unit has no job
+		ID   uint32 // id of the unit's pending systemd job; 0 if there is none
 		Path dbus.ObjectPath
 	}
 	var kind string

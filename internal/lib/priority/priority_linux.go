@@ -12,27 +12,28 @@ import (
 )
 
 const (
-	// nice is the highest ordinary priority.
+	// nice is the nice value of the highest priority that is not real-time.
 	nice = -20
 
-	// timeSlice is the scheduler's time slice for each thread, on Linux 6.12 and later. A restart passes through
-	// several threads. With the default slice, a busy host often takes the core away in between.
+	// timeSlice is the scheduler's time slice for each thread, on Linux 6.12 and later. Restarting a copy involves several
+	// threads, and with the default slice a busy host often preempts them before the restart is done.
 	timeSlice = 3 * time.Millisecond
 
-	// timerSlack is the timer slack of each thread. An idle agent mainly costs wake-ups, most of them 20 µs sleeps in
-	// which the Go runtime waits for its own threads. The kernel's default of 50 µs causes 1.5 times as many context
-	// switches, which more often delay the handling of an exit. The agent needs no timer finer than milliseconds.
+	// timerSlack is how late the kernel may fire each thread's timers. Most of an idle agent's cost is wake-ups, mainly from
+	// 20 µs sleeps in which the Go runtime waits for its own threads. With the kernel's default slack of 50 µs there are 1.5
+	// times as many context switches, and the handling of a copy's exit is delayed more often. The agent needs no timer
+	// finer than milliseconds.
 	timerSlack = time.Millisecond
 )
 
-// Raise gives every thread of this process the highest ordinary priority and a long time slice.
-// Later threads inherit both, and copies do not (see program.ConfineThread). It needs CAP_SYS_NICE.
+// Raise gives every thread of this process nice value -20 and a long time slice. New threads inherit both, but the processes
+// of apps do not (see program.ConfineThread). It needs CAP_SYS_NICE.
 func Raise() error {
-	if err := eachThread(raiseThread); err != nil {
+	if err := eachThread(raiseThreadPriority); err != nil {
 		return err
 	}
-	// With autogroup scheduling, the nice value of the session counts against other sessions.
-	// Change it only if this process leads its session.
+	// With autogroup scheduling, sessions compete by a nice value of their own, so set that too. Do so only if this process
+	// is the session leader.
 	if sid, _ := unix.Getsid(0); sid != os.Getpid() {
 		return nil
 	}
@@ -42,19 +43,19 @@ func Raise() error {
 	return nil
 }
 
-func raiseThread(tid int) error {
+func raiseThreadPriority(tid int) error {
 	if err := unix.Setpriority(unix.PRIO_PROCESS, tid, nice); err != nil {
 		return err
 	}
 	if attr, err := unix.SchedGetAttr(tid, 0); err == nil && attr.Policy == unix.SCHED_NORMAL {
 		attr.Runtime = uint64(timeSlice)
-		_ = unix.SchedSetAttr(tid, attr, 0) // a container's filter may refuse it
+		_ = unix.SchedSetAttr(tid, attr, 0) // best effort: a container's seccomp filter may refuse the call
 	}
 	return nil
 }
 
-// RelaxTimers lets the timers of every thread of this process be late by a millisecond. Later
-// threads inherit that, and copies do not. It needs CAP_SYS_NICE.
+// RelaxTimers sets the timer slack of every thread of this process to a millisecond. New threads inherit it, but the
+// processes of apps do not. It needs CAP_SYS_NICE.
 func RelaxTimers() error {
 	value := []byte(strconv.FormatInt(timerSlack.Nanoseconds(), 10))
 	return eachThread(func(tid int) error {

@@ -12,7 +12,7 @@ import (
 // Hierarchy is one mounted cgroup hierarchy.
 type Hierarchy struct {
 	Controllers []string // the controllers of a cgroup v1 hierarchy; nil for v2
-	Root        string   // the group that is visible at Point; "/" unless in a container
+	Root        string   // the cgroup that is visible at the mount point; "/" unless in a container
 	Point       string
 }
 
@@ -60,9 +60,9 @@ func ParseHierarchies(mountinfo string) []Hierarchy {
 type Mount struct {
 	Device      string // major:minor
 	Root, Point string
-	Type        string // of the file system
+	Type        string // file system type, such as "ext4"
 	Source      string
-	Options     string // of the file system, not of the mount
+	Options     string // the file system's superblock options, not the per-mount options
 	ReadOnly    bool
 }
 
@@ -107,7 +107,7 @@ func isOctalDigit(c byte) bool { return c >= '0' && c <= '7' }
 // Groups is /proc/PID/cgroup: the paths of the groups that a process is in.
 type Groups struct {
 	v2 string
-	v1 map[string]string // by controller
+	v1 map[string]string // cgroup v1 paths, keyed by controller
 }
 
 // ParseGroups reads /proc/PID/cgroup.

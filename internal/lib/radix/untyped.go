@@ -2,9 +2,9 @@ package radix
 
 import iradix "github.com/hashicorp/go-immutable-radix/v2"
 
-// untyped hides an iradix.Tree[any] from the packages that import this one. Its methods are not
-// inlined, because an inlined body would show them the type. An interface with these methods would
-// hide it too, but would move each key to the heap.
+// untyped wraps an iradix.Tree[any], so that importing packages do not see that generic type and compile it again. Its
+// methods must not be inlined, because an inlined body would expose the type. An interface would hide the type too, but
+// would make each key escape to the heap.
 type untyped struct {
 	hidden any // a *iradix.Tree[any], or nil for the empty tree
 }
@@ -51,7 +51,8 @@ func (u untyped) walkFrom(lowest []byte, visit func(value any) (stop bool)) {
 	}
 }
 
-// treeOf returns the radix tree inside u. It is not a method, because importers see the signatures of all methods.
+// treeOf returns the radix tree inside u. It is not a method, because a method's signature would expose the iradix type to
+// importers, which would then compile it again.
 func treeOf(u untyped) *iradix.Tree[any] {
 	if tree, ok := u.hidden.(*iradix.Tree[any]); ok {
 		return tree

@@ -8,26 +8,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// UnmapProgram unmaps the pages of this process's executable. Call it once after startup, which
-// touches most of the file for the packages that it initialises. Pages that are needed again
-// come from the page cache, and the kernel can reclaim the others first. Errors are ignored.
+// UnmapProgram drops the pages of this process's executable from its resident memory. Call it once after startup, because
+// package initialisation touches most of the file. Pages that are needed again come from the page cache, and the kernel can
+// reclaim the others first. Errors are ignored.
 func UnmapProgram() {
 	program, err := os.Readlink("/proc/self/exe")
 	if err != nil {
 		return
 	}
 	smaps, _ := os.ReadFile("/proc/self/smaps")
-	for _, m := range cleanMappings(string(smaps), program) {
+	for _, m := range unmodifiedFileMappings(string(smaps), program) {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, uintptr(m.from), uintptr(m.to-m.from), unix.MADV_DONTNEED)
 	}
 }
 
 type mapping struct{ from, to uint64 }
 
-// cleanMappings returns the read-only mappings of a file that no linker or debugger has written
+// unmodifiedFileMappings returns the read-only mappings of a file that no linker or debugger has written
 // to. Mappings of other files are left out, because their addresses may be in other use by now.
-func cleanMappings(smaps, file string) (clean []mapping) {
-	var m mapping // the mapping that the next lines describe; zero if it is not one of file
+func unmodifiedFileMappings(smaps, file string) (clean []mapping) {
+	var m mapping // the mapping that the next lines describe; zero if writable or of another file
 	for line := range strings.Lines(smaps) {
 		f := strings.Fields(line)
 		switch {

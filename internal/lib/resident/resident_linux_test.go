@@ -22,7 +22,7 @@ Anonymous:             0 kB
 `
 
 func TestOnlyUnwrittenPagesOfTheProgramAreUnmapped(t *testing.T) {
-	got := cleanMappings(sample, "/opt/my bin/ganglion (deleted)")
+	got := unmodifiedFileMappings(sample, "/opt/my bin/ganglion (deleted)")
 	if want := []mapping{{0x400000, 0x19c5000}}; !slices.Equal(got, want) {
 		t.Errorf("got %x, want %x", got, want)
 	}
@@ -31,7 +31,7 @@ func TestOnlyUnwrittenPagesOfTheProgramAreUnmapped(t *testing.T) {
 func FuzzCleanMappings(f *testing.F) {
 	f.Add(sample, "/opt/my bin/ganglion (deleted)")
 	f.Fuzz(func(t *testing.T, smaps, file string) {
-		for _, m := range cleanMappings(smaps, file) {
+		for _, m := range unmodifiedFileMappings(smaps, file) {
 			if m.from >= m.to || !strings.Contains(smaps, file) {
 				t.Errorf("mapping %x", m)
 			}

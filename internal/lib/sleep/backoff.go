@@ -11,8 +11,8 @@ const (
 	backoffMax = 5 * time.Second
 )
 
-// Backoff paces retries of one loop with full jitter, so that a mesh that lost
-// its leader does not come back all at once. The zero value is ready.
+// Backoff paces the retries of one loop with full jitter, so that hosts do not all retry at once after the mesh has lost its
+// leader. The zero value is ready.
 type Backoff struct{ ceiling time.Duration }
 
 // Reset makes the next wait a short one.
@@ -24,13 +24,14 @@ func (b *Backoff) Next() time.Duration {
 	return backoffMin/2 + rand.N(b.ceiling)
 }
 
-// Wait sleeps for Next, and reports whether ctx has not ended.
+// Wait sleeps for the next back-off pause. It returns false if ctx ends first.
 func (b *Backoff) Wait(ctx context.Context) bool { return For(ctx, b.Next()) }
 
-// Jitter returns between a half and one and a half of d.
+// Jitter returns a random duration between 0.5 and 1.5 times d.
 func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }
 
-// Doubled returns twice the last pause, kept between first and longest. last is 0 before the first pause.
+// Doubled returns the next pause of an exponential back-off: twice the last one, clamped to the range [first, longest]. Pass
+// 0 as last to get the first pause.
 func Doubled(last, first, longest time.Duration) time.Duration {
 	return min(max(2*last, first), longest)
 }

@@ -19,8 +19,9 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Tick returns the time until the next multiple of every. Periodic tasks that wait for it wake up together, which
-// matters because wake-ups are most of an idle agent's cost. Each process has a different phase.
+// Tick returns the time until the clock next reaches a multiple of the given interval. Periodic tasks that use it wake up
+// together, which matters because wake-ups are most of an idle agent's cost. The ticks of each process have a different
+// offset.
 func Tick(every time.Duration) time.Duration {
 	phase := time.Duration(os.Getpid()) * 618 * time.Millisecond
 	return every - time.Duration(uint64(time.Now().Add(phase).UnixNano())%uint64(every))

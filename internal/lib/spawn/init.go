@@ -42,7 +42,7 @@ func openInitExecutable() (*os.File, error) {
 
 	const flags = unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
 	fd, err := unix.MemfdCreate(InitName, flags|unix.MFD_EXEC)
-	if errors.Is(err, unix.EINVAL) { // before Linux 6.3
+	if errors.Is(err, unix.EINVAL) { // kernels before Linux 6.3 do not know MFD_EXEC
 		fd, err = unix.MemfdCreate(InitName, flags)
 	}
 	if err != nil {
@@ -89,16 +89,17 @@ func buildInitELF() []byte {
 	}
 
 	file.Code = *initAddress()
-	b, _ := binary.Append(nil, binary.LittleEndian, &file) // all fields have a fixed size
+	b, _ := binary.Append(nil, binary.LittleEndian, &file) // cannot fail: all fields have a fixed size
 	return b
 }
 
-// AddInit appends the calls that turn a process with Attr.NewPID into the init of its namespace. They close all
-// descriptors but the standard streams, run prepare, and execute a program of one page.
+// AddInit appends the system calls that turn a child started with Attr.NewPID into the init of its PID namespace. They close
+// all descriptors but the standard streams, run the script prepare, and execute a minimal init program that fits in one
+// page.
 //
-// The init waits for the end of its standard input. By then the caller has started process 2 in the
-// namespace, which thus stays the caller's child. The init reaps orphans, and passes each signal from
-// inside the namespace to process 2. It exits when process 2 and all orphans have ended.
+// The init first waits for EOF on its standard input. By then the caller must have started the main process as PID 2 of the
+// namespace; that process is thus the caller's child, not the init's. The init reaps orphans, and forwards each signal from
+// inside the namespace to PID 2. It exits when PID 2 and all orphans have ended.
 func (s *Script) AddInit(prepare *Script, env []string) error {
 	program, err := openInitExecutable()
 	if err != nil {

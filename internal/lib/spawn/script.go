@@ -11,19 +11,19 @@ import (
 	"unsafe"
 )
 
-// call is one system call. The assembly knows its layout.
+// call is one system call. The assembly code depends on its memory layout.
 type call struct {
 	trap      uintptr
 	args      [6]uintptr
-	tolerated uint64 // bit n: the script goes on after errno n
+	tolerated uint64 // bit mask of ignored errors: if bit n is set, errno n does not stop the script
 }
 
 // Script is a list of system calls. The zero value is empty. It can be run and started any number
 // of times, but not changed meanwhile.
 type Script struct {
 	calls []call
-	steps []string // what each call does, for errors
-	keep  []any    // the memory that the calls point to
+	steps []string // a description of each call, for error messages
+	keep  []any    // keeps the memory that the calls' arguments point to alive
 	err   error    // the first error in converting an argument
 }
 
@@ -78,8 +78,8 @@ func (s *Script) recordArgError(step string, err error) {
 	}
 }
 
-// toSyscallArg converts an argument to a machine word. Storing a pointer in keep also moves its target to the heap,
-// where the address never changes.
+// toSyscallArg converts an argument to a machine word. It stores a pointer in s.keep, which also makes the pointed-to memory
+// escape to the heap, where its address never changes.
 func (s *Script) toSyscallArg(step string, arg any) uintptr {
 	if text, ok := arg.(string); ok {
 		p, err := syscall.BytePtrFromString(text)
@@ -110,9 +110,9 @@ func (s *Script) Run() error {
 	return s.err
 }
 
-// failure is the memory in which a child records its failed system call. The assembly knows its layout.
+// failure is the memory in which a child records its failed system call. The assembly code depends on its layout.
 type failure struct {
-	call  uintptr // its address; 0: none
+	call  uintptr // address of the call that failed; 0 if none did
 	errno uintptr
 }
 

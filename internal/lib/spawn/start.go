@@ -27,7 +27,7 @@ type cloneArgs struct {
 	cgroup       uint64
 }
 
-// Attr has the attributes of a child that no system call of its own can set.
+// Attr holds the attributes that must be set when the child is created, because it cannot set them itself.
 type Attr struct {
 	NewPID bool     // the child is process 1 of a new PID namespace
 	Cgroup *os.File // the directory of the cgroup (v2) that the child starts in; nil: the caller's
@@ -41,8 +41,8 @@ type child struct {
 	withoutClone3 bool // use clone(2), not clone3(2)
 }
 
-// newChild returns a child that runs the script first and then s. If a call fails, it continues at the index onFailure,
-// runs last, and exits.
+// newChild returns a child that runs two scripts in order: first, then s. If a system call fails, the child jumps to the
+// call at index onFailure, where it runs the cleanup script last and exits.
 func newChild(first, s, last *Script) (c *child, onFailure int) {
 	c = &child{pidfd: -1}
 	c.script.Append(first)
@@ -101,7 +101,7 @@ func (s *Script) cloneWithoutClone3(attr Attr) (c *child, pid int, err error) {
 		return nil, 0, err
 	}
 	pid, err = c.clone(onFailure, attr, startFlags, uint64(unix.SIGCHLD))
-	_ = restore.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, mask, 0, 8).Run() // fails only if the first call does
+	_ = restore.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, mask, 0, 8).Run() // cannot fail, since blocking the signals succeeded
 	return c, pid, err
 }
 
@@ -127,9 +127,9 @@ func (s *Script) Start(attr Attr) (pid, pidfd int, err error) {
 	return pid, int(c.pidfd), nil
 }
 
-// StartSibling is like Start, but the new process is a child of the caller's parent. It waits until announce has
-// returned, so that its parent can learn of it before it exits. If the script fails, it exits only after the caller's
-// process, which can thus report the reason first.
+// StartSibling is like Start, but the new process is a child of the caller's parent. The new process waits until the
+// announce callback has returned, so that the parent can learn its pid before it exits. If the script fails, the new process
+// stays until the caller has exited, so that the caller can report the reason first.
 func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
 	var gate, done [2]int
 	if err := errors.Join(unix.Pipe2(gate[:], unix.O_CLOEXEC), unix.Pipe2(done[:], unix.O_CLOEXEC)); err != nil {
@@ -157,7 +157,7 @@ func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
 		return fmt.Errorf("let the process go on: %w", err)
 	}
 
-	ended := os.NewFile(uintptr(done[0]), "pipe") // the exec closes the other end
+	ended := os.NewFile(uintptr(done[0]), "pipe") // reads EOF once the new process's exec closes the write end
 	defer ended.Close()
 	if _, err := io.Copy(io.Discard, ended); err != nil {
 		return fmt.Errorf("wait for the exec: %w", err)

@@ -6,6 +6,6 @@ import (
 
 var spacedHeredoc = lazyregexp.New(`(<<-?[A-Za-z_][\w-]*)[ \t]+(\r?\n)`)
 
-// TrimHeredocs removes the spaces after each <<NAME that ends a line. HCL refuses them. It also
-// changes such lines within a heredoc, so use it only for text that cannot be read as it is.
+// TrimHeredocs removes trailing spaces after a heredoc's opening <<NAME, which HCL rejects. It also changes lines that look
+// the same inside a heredoc, so use it only on text that fails to parse.
 func TrimHeredocs(src []byte) []byte { return spacedHeredoc().ReplaceAll(src, []byte("$1$2")) }

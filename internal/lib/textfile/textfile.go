@@ -1,5 +1,5 @@
-// Package textfile reads text as editors and other systems save it, and names the bytes in it
-// that a person cannot see.
+// Package textfile normalises the encodings and line ends of text files, and describes invisible characters for error
+// messages.
 package textfile
 
 import (
@@ -102,8 +102,8 @@ func Escaped(s string) string {
 // ScriptHead is how many bytes of a script the kernel reads to find its #! line.
 const ScriptHead = 256
 
-// ScriptFault returns why the kernel cannot start a script that begins with head, as the rest
-// of a sentence about the script. It returns "" for a sound script and for any other file.
+// ScriptFault returns why the kernel cannot start a script whose first bytes are head, as a phrase such as "has Windows line
+// ends". It returns "" for a valid script, and for a file that is no script.
 func ScriptFault(head []byte) string {
 	if bytes.HasPrefix(head, []byte(bom+"#!")) {
 		return "has a byte-order mark before #!; save it as UTF-8 without one"

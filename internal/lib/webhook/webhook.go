@@ -36,7 +36,8 @@ type Message struct {
 	Get    bool // send a GET without a body in place of a POST
 }
 
-// AddHeaders adds the headers of a text, one "Name: value" in each line. Its error quotes none of them.
+// AddHeaders parses text, with one "Name: value" on each line, and adds those HTTP headers to the message. Its error never
+// quotes the text.
 func (m *Message) AddHeaders(text string) error {
 	header := map[string]string{}
 	maps.Copy(header, m.Header)
@@ -93,7 +94,8 @@ func NewSender(dial func(ctx context.Context, network, addr string) (net.Conn, e
 	return client.Do
 }
 
-// Post posts a message once. Its error may name the host, and a Refusal may quote the whole address.
+// Post sends a message to a URL, without retrying. Its error may reveal the URL's host name, and a Refusal error may quote
+// the whole URL.
 func (send Sender) Post(ctx context.Context, address string, m Message) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -117,7 +119,7 @@ func (send Sender) Post(ctx context.Context, address string, m Message) error {
 
 	resp, err := send(req)
 	if sent, ok := errors.AsType[*url.Error](err); ok {
-		err = sent.Err // without the address
+		err = sent.Err // unwrap the error, to keep the URL out of its message
 	}
 	if err != nil {
 		return err
@@ -126,11 +128,11 @@ func (send Sender) Post(ctx context.Context, address string, m Message) error {
 
 	// A 2xx response is a success, unless its body is the one by which healthchecks.io reports an unknown check.
 	succeeds := resp.StatusCode/100 == 2
-	if succeeds && resp.ContentLength != int64(len(unknownCheckBody)) { // other successes are not read, since their body may never end
+	if succeeds && resp.ContentLength != int64(len(unknownCheckBody)) { // do not read the body of any other 2xx response: it may never end
 		return nil
 	}
 
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes)) // a cut body still explains
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes)) // a partial body is still useful in the error message
 	refusal := &Refusal{resp.StatusCode, resp.Status}
 	if succeeds {
 		if string(text) != unknownCheckBody {
