@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Class is the reach of an action, which decides the safeguards that apply.
+// Class says how far an action's effects reach, and so which safeguards apply to it.
 type Class uint8
 
 // The classes. ClassTell only notifies. ClassA is a local action and needs only this
@@ -46,9 +46,10 @@ type operation struct {
 	conflictsWith []string
 	onApp         bool // the action's target is an app, a copy or a systemd unit
 	onHost        bool // the action affects the whole host
-	durable       bool // the action's record must be on disk before the action starts
-	// leased marks an action that needs a lease and lasts until the incident ends. Only a free resource can be leased,
-	// so the action disrupts nothing and costs no budget token. If several hosts want the lease, one gets it.
+	durable       bool // the action's journal record must be on disk before the action starts
+	// leased marks an action that needs a lease and lasts until the incident ends. Only a free resource can be leased, so
+	// the action disrupts nothing and is not charged to the mesh's action budget. If several hosts want the lease, one gets
+	// it.
 	leased bool
 }
 
@@ -70,7 +71,7 @@ var operations = map[string]operation{
 // with it.
 type Rung struct {
 	Tell []intent.Action
-	Do   intent.Action // Op is "" if the step only notifies
+	Do   intent.Action // the action that changes something; its Op is "" if the step only notifies
 	op   operation
 	text string
 	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
@@ -158,21 +159,21 @@ func (r *Rung) targetFor(t Target) Target {
 // Times and counts that rules cannot configure.
 const (
 	settleTime              = 5 * time.Second  // how long after an action its side effects are ignored
-	stablePeriod            = time.Minute      // the stable period: this much observed health resets a back-off
-	evaluateInterval        = time.Second      // how often a condition is evaluated during for and clear_for
+	stablePeriod            = time.Minute      // how long a target must stay healthy before its back-off is reset
+	evaluateInterval        = time.Second      // how often a condition is re-evaluated while its "for" or "clear_for" time runs
 	firstBackoff            = time.Second      // the wait before the second action on a target; it doubles with each action
 	maxBackoff              = time.Minute      // the longest wait between two actions on a target
-	proposalTimeout         = 10 * time.Second // a firing that is not passed to Permit within this time fires again
-	exhaustedRepeatInterval = time.Minute      // how often the outcome Exhausted is repeated
-	offRepeatInterval       = 10 * time.Minute // how often the outcome Off is repeated
-	refusalRepeatInterval   = time.Minute      // how often the same refusal is repeated
-	maxIneffectiveActions   = 2                // actions of one step without improvement before the rule escalates or turns off
+	proposalTimeout         = 10 * time.Second // a proposed action that does not reach Engine.Permit in this time is proposed again
+	exhaustedRepeatInterval = time.Minute      // time between two alerts that a rule has acted too often (Exhausted)
+	offRepeatInterval       = 10 * time.Minute // time between two alerts that a rule has given up (Off)
+	refusalRepeatInterval   = time.Minute      // minimum time between two reports that an action is refused for the same reason
+	maxIneffectiveActions   = 2                // after this many ineffective tries of a step, the rule escalates or turns off
 	crashLoopThreshold      = 5                // exits of a copy in a row after which an operator is alerted
 	selfDoubtDuration       = time.Minute      // how long a host distrusts its view of others after a pause
-	pauseThreshold          = 2 * time.Second  // a longer pause of the host makes it distrust its view of others
+	pauseThreshold          = 2 * time.Second  // a host that was paused for longer than this distrusts its view of other hosts
 	announcementWait        = 2 * time.Second  // how long a mesh-wide action waits to hear whether other hosts want the same
 	announceInterval        = 10 * time.Second // how often pending actions are announced to other hosts
-	maxChainDepth           = 2                // the most actions in a chain of causes
+	maxChainDepth           = 2                // maximum length of a chain of actions in which each triggers the next
 	maxLimit                = 1000             // the most actions that a rule's limit may allow
 )
 

@@ -3,9 +3,9 @@ package reflexes
 // evaluationAgenda queues the rule instances that need work: an evaluation now, an evaluation at a deadline, or the
 // proposal of an action.
 type evaluationAgenda struct {
-	toEvaluate []*ruleInstance // to evaluate in this call
-	heap       deadlineHeap    // to evaluate at their deadlines
-	toPropose  []*ruleInstance // to propose in the next Step
+	toEvaluate []*ruleInstance // instances to evaluate before the current call of the engine returns
+	heap       deadlineHeap    // instances to evaluate later, ordered by deadline
+	toPropose  []*ruleInstance // instances whose actions are to be proposed in the next Engine.Step
 	nextStep   Boot            // when the next Step is due; see Engine.Wake
 }
 
@@ -40,7 +40,7 @@ func (a *evaluationAgenda) queueProposal(inst *ruleInstance) {
 func (a *evaluationAgenda) updateNextStep(now Boot) {
 	switch {
 	case len(a.toPropose) > 0:
-		a.nextStep = now // only Step lets a rule fire
+		a.nextStep = now // ask for a call of Engine.Step at once, since only that proposes actions
 	case len(a.heap) > 0:
 		a.nextStep = a.heap[0].wakeAt
 	default:
@@ -51,7 +51,8 @@ func (a *evaluationAgenda) updateNextStep(now Boot) {
 // deadlineHeap is a min-heap of rule instances, ordered by the time of their next evaluation.
 type deadlineHeap []*ruleInstance
 
-// set inserts or moves an instance. If at is never, it removes the instance.
+// set schedules an instance for the given time, by inserting or moving it. The special time never removes the instance from
+// the heap.
 func (h *deadlineHeap) set(inst *ruleInstance, at Boot) {
 	inst.wakeAt = at
 	i := inst.heapIndex

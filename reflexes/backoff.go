@@ -8,22 +8,22 @@ import (
 type targetState struct {
 	target       Target
 	cells        cellTable // used to look up the target's health
-	streak       int       // actions since the target was last healthy for a stable period
+	streak       int       // number of actions since the target last stayed healthy for stablePeriod
 	activeAction ActID     // the action that is under way or proposed; 0 if there is none
 	actor        *ruleInstance
 	lastAction   Boot // when the last action ended, or began if it is still under way
 	nextAllowed  Boot // the earliest time for the next action
 	healthySince Boot // since when the target has been healthy without a break; unset if it is not
 	restartedAt  Boot // when something other than a rule last restarted the target; unset if never
-	stableAt     Boot // when the target last completed a stable period of health; unset if never
+	stableAt     Boot // when the target last completed stablePeriod of unbroken health; unset if never
 }
 
-// hasHealth reports whether a known variable shows the target's health.
-func (t *targetState) hasHealth() bool { return t.cells.healthOf(t.target) != nil }
+// hasHealthVariable reports whether a known variable shows the target's health.
+func (t *targetState) hasHealthVariable() bool { return t.cells.healthOf(t.target) != nil }
 
 // healthyFor reports whether the target has been healthy for d, or has no variable that shows its health.
 func (t *targetState) healthyFor(now Boot, d time.Duration) bool {
-	return !t.hasHealth() || t.healthySince != unset && now-t.healthySince >= d
+	return !t.hasHealthVariable() || t.healthySince != unset && now-t.healthySince >= d
 }
 
 // recordHealth records whether the target is healthy. Only a whole stable period of health resets the back-off.
@@ -32,13 +32,13 @@ func (t *targetState) recordHealth(now Boot, healthy bool) {
 	case healthy && t.healthySince == unset:
 		t.healthySince = now
 	case !healthy:
-		t.resetIfStable(now)
+		t.resetBackoffIfStable(now)
 		t.healthySince = unset
 	}
 }
 
-// resetIfStable resets the back-off if the target has been healthy for a stable period.
-func (t *targetState) resetIfStable(now Boot) {
+// resetBackoffIfStable resets the back-off if the target has been healthy for a stable period.
+func (t *targetState) resetBackoffIfStable(now Boot) {
 	if t.healthySince != unset && now-t.healthySince >= stablePeriod {
 		t.streak, t.nextAllowed, t.stableAt = 0, 0, now
 	}
@@ -46,17 +46,17 @@ func (t *targetState) resetIfStable(now Boot) {
 
 // countAction counts an action at now, and sets the back-off before the next one.
 func (t *targetState) countAction(now Boot, seed uint64) {
-	t.resetIfStable(now)
+	t.resetBackoffIfStable(now)
 	t.streak++
 	t.lastAction = now
 	t.nextAllowed = now + backoff(t.streak, jitter(seed, t.target, t.streak))
 	if t.healthySince != unset {
-		t.healthySince = now // a stable period is counted from the last action
+		t.healthySince = now // each action restarts the healthy period that resets the back-off
 	}
 }
 
-// nextRestartAllowed returns when a rule may restart the target after an exit. The copy's supervisor restarts it too, with a
-// similar back-off, and each waits for the other.
+// nextRestartAllowed returns when a rule may restart the target after it has exited. The copy's supervisor restarts it too,
+// with a similar back-off, so a restart by either one delays the next restart by the other.
 func (t *targetState) nextRestartAllowed(seed uint64) Boot {
 	if t.streak == 0 || t.restartedAt == unset {
 		return t.nextAllowed
@@ -64,8 +64,9 @@ func (t *targetState) nextRestartAllowed(seed uint64) Boot {
 	return max(t.nextAllowed, t.restartedAt+backoff(t.streak, jitter(seed, t.target, t.streak)))
 }
 
-// backoff returns the wait after streak actions in a row. jitter, from 0 to 1, shortens a wait that is still growing
-// by up to a half, and the longest wait by up to a fortieth. More jitter would only add restarts to a crash loop.
+// backoff returns the wait after the given number of consecutive actions. The jitter, from 0 to 1, shortens the wait by up
+// to a half. Once the wait has reached maxBackoff, it is shortened by at most a fortieth, because more would only add
+// restarts to a crash loop.
 func backoff(streak int, jitter float64) time.Duration {
 	if streak > 16 || firstBackoff<<(streak-1) >= maxBackoff {
 		return maxBackoff - time.Duration(jitter*float64(maxBackoff)/40)
@@ -90,8 +91,8 @@ func jitter(seed uint64, t Target, n int) float64 {
 type targetTable struct {
 	cells  cellTable
 	seed   uint64                  // the seed of the back-off jitter
-	known  map[Target]bool         // targets that rules run for
-	states map[Target]*targetState // targets of actions
+	known  map[Target]bool         // the targets for which rules are evaluated
+	states map[Target]*targetState // back-off and health of each target that actions are aimed at
 }
 
 // state returns the state of a target, and creates it if needed.
@@ -109,8 +110,9 @@ func (tt *targetTable) state(t Target) *targetState {
 	return ts
 }
 
-// watchRestarts records a restart of c's copy that no reflex caused. It must be called before c takes the value of f.
-func (tt *targetTable) watchRestarts(now Boot, c *varCell, f *Fact, value Value) {
+// recordExternalRestart records the time of a copy's restart, if the fact f reports one that no reflex caused. It compares with the
+// old restart count in c, so it must be called before c is updated.
+func (tt *targetTable) recordExternalRestart(now Boot, c *varCell, f *Fact, value Value) {
 	if c.id != AppRestarts || f.Cause.Kind == CauseAct || !c.value.Known() || value.AsInt() <= c.value.AsInt() {
 		return
 	}
@@ -119,16 +121,16 @@ func (tt *targetTable) watchRestarts(now Boot, c *varCell, f *Fact, value Value)
 	}
 }
 
-// watchHealth passes a change of health on to the target's back-off.
-func (tt *targetTable) watchHealth(now Boot, c *varCell) {
+// recordHealthChange passes a change of health on to the target's back-off.
+func (tt *targetTable) recordHealthChange(now Boot, c *varCell) {
 	healthy, ok := c.health()
 	if t := tt.states[c.target]; t != nil && ok {
 		t.recordHealth(now, healthy)
 	}
 }
 
-// checkBlocked returns why and until when no action may be taken on a target. For a copy it also checks the app, and for an
-// app its copies, unless the action restarts a copy that has exited.
+// checkBlocked returns why and until when actions on a target are blocked. A copy can also be blocked through its app, and
+// an app through its copies. These indirect blocks do not apply to the restart of a copy that has exited.
 func (tt *targetTable) checkBlocked(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
 	r, until := tt.checkSingleTarget(now, inst, ts)
 	if r != ReasonNone || inst.currentStep().restartsExitedCopy {
@@ -146,9 +148,9 @@ func (tt *targetTable) checkBlocked(now Boot, inst *ruleInstance, ts *targetStat
 	return ReasonNone, 0
 }
 
-// checkBlockedByCopies returns why and until when the copies of an app block an action on the app.
-// One busy or settling copy blocks it. Back-offs block it only if every copy has one, so
-// that one crash loop does not delay help for the other copies.
+// checkBlockedByCopies returns why and until when the copies of an app block an action on the whole app. One copy with a
+// running or just finished action is enough to block it. Back-offs block it only if every copy has one, so that one crash
+// loop does not delay help for the other copies.
 func (tt *targetTable) checkBlockedByCopies(now Boot, inst *ruleInstance, app string) (why Reason, until Boot) {
 	free, soonest := false, never
 	for t := range tt.known {
@@ -187,8 +189,8 @@ func (tt *targetTable) checkSingleTarget(now Boot, inst *ruleInstance, ts *targe
 		return ReasonSettling, ts.lastAction + settleTime
 	}
 
-	ts.resetIfStable(now)
-	if len(inst.rule.edgeCounters) > 0 && !ts.hasHealth() && timeSince(now, ts.lastAction) >= offRepeatInterval {
+	ts.resetBackoffIfStable(now)
+	if len(inst.rule.edgeCounters) > 0 && !ts.hasHealthVariable() && timeSince(now, ts.lastAction) >= offRepeatInterval {
 		ts.streak, ts.nextAllowed = 0, 0 // without a health variable, a long time without actions counts as recovery
 	}
 

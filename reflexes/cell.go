@@ -12,9 +12,9 @@ type varCell struct {
 	at        Boot          // when the value was observed
 	cause     Cause         // cause of the value
 	change    uint64        // sequence number of the last change, across all cells
-	minMaxAge time.Duration // the shortest age at which the value expires for some reader; 0 if never
-	// readers are the instances whose conditions read the cell. edgeReaders are evaluated at each increment (edge) of
-	// a counter.
+	minMaxAge time.Duration // shortest maximum age that any reading rule allows for the value; 0: no limit
+	// readers are the rule instances whose conditions read this variable. edgeReaders are the instances to evaluate at each
+	// increment, if the variable is a counter.
 	readers     []*ruleInstance
 	edgeReaders []*ruleInstance
 	window      *incrementWindow // set for a variable that counts events within a time window
@@ -46,7 +46,7 @@ func (c *varCell) health() (healthy, ok bool) {
 // together than a 32nd of the window share one entry.
 type incrementWindow struct {
 	per     time.Duration
-	buckets [40]incrementBucket // oldest first
+	buckets [40]incrementBucket // recent increments, the oldest first; only the first n entries are in use
 	n       int
 }
 
@@ -85,7 +85,7 @@ func (w *incrementWindow) count(now Boot) int64 {
 	return n
 }
 
-// nextExpiry returns when the oldest edges leave the window, or 0 if the count is zero.
+// nextExpiry returns when the oldest increments leave the window, or 0 if the window is empty.
 func (w *incrementWindow) nextExpiry(now Boot) Boot {
 	for _, m := range w.buckets[:w.n] {
 		if now-m.at < w.per {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// never is later than any time.
+// never is a sentinel time that is later than any real time.
 const never Boot = math.MaxInt64
 
 // unset is the value of a time that is not set.
@@ -23,8 +23,8 @@ const (
 // State is the state of a rule for one target.
 type State uint8
 
-// The states, in the order in which a rule goes through them. Exhausted is like Firing, but the rule acts slowly and
-// alerts an operator. Off lasts until the condition is over or an operator resets the rule.
+// The states, in the order in which a rule goes through them. StateExhausted is like StateFiring, but the rule acts less
+// often and alerts an operator. StateOff lasts until the condition is over or an operator resets the rule.
 const (
 	StateInactive  State = iota
 	StatePending         // the condition holds, not yet for long enough
@@ -47,19 +47,17 @@ type Config struct {
 	Boot string
 	// Seed seeds the jitter of back-offs. It should differ between hosts.
 	Seed uint64
-	// Disabled are the actions that this host cannot or may not take, with the
-	// reason: "run": "allow_run is off".
+	// Disabled maps each action that this host cannot or may not take to the reason, such as "run" to "allow_run is off".
 	Disabled map[string]string
 }
 
 // Engine evaluates rules over facts. It is a state machine that reads no clock, never
 // blocks and performs no action. It is not safe for concurrent use.
 //
-// The owner calls Step with new facts, and without facts at the time that the last Step
-// returned. It passes each Firing to Permit just before acting. It records and performs
-// a permitted action, and then calls Done. After any of these calls, TakeOutcomes
-// returns outcomes to publish, TakeRecords returns records to journal, and Wake may have
-// changed. A returned slice is valid until the same method is called again.
+// The owner calls Step whenever it has new facts, and also at the wake time that the last Step returned. It passes each
+// Firing to Permit just before acting. It records and performs a permitted action, and then calls Done. After any of these
+// calls, it should publish the result of TakeOutcomes, journal that of TakeRecords, and read the wake time again. A returned
+// slice is valid until the same method is called again.
 type Engine struct {
 	config Config
 
@@ -73,12 +71,12 @@ type Engine struct {
 	running    runningActions
 	journal    *journal
 	outbox     *outbox
-	restored   *restoredState // the state of the agent's previous run; nil without Restore
+	restored   *restoredState // saved state of the agent's previous run; nil unless Restore was called
 
 	now               Boot
-	started           bool // Step was called
-	snapshotLost      bool // the snapshot was unreadable, so limits start used up
-	hasUnknownTargets bool // some target is kept although all its variables are unknown
+	started           bool // Engine.Step has been called at least once
+	snapshotLost      bool // the saved state was unreadable, so all rate limits start exhausted
+	hasUnknownTargets bool // at least one target is still tracked although none of its variables has a value
 	fullReportedAt    Boot // when it was last reported that there are too many targets
 	firings           []Firing
 	changes           uint64 // the last sequence number given to a change of a cell
@@ -90,7 +88,7 @@ type Engine struct {
 // Stats holds the counters of an engine.
 type Stats struct {
 	Judged  uint64 // evaluations of rules
-	Refused uint64 // facts that did not fit their variable, or were too many
+	Refused uint64 // facts rejected as invalid for their variable, or because the engine was full
 }
 
 // NewEngine returns an engine without rules.
@@ -124,14 +122,14 @@ type Firing struct {
 	Rung   *Rung
 	Class  Class
 	Facts  []Fact // the facts that the rule read
-	Sensed Boot   // when the newest of Facts was observed
-	Stage  uint64 // Staging.ID of the rule
+	Sensed Boot   // when the newest of the facts was observed
+	Stage  uint64 // identifies the staged rollout of the rule's version (Staging.ID)
 	Dry    bool   // the action is only reported, not performed
-	// Held is set while the host waits for its turn. The caller should then not reserve a copy in the disruption
-	// budget, because the host that has the turn may need it.
+	// Held is set while this host waits for other hosts to act on the same rule first. The caller should then not reserve a
+	// copy in the disruption budget, because the host whose turn it is may need that budget.
 	Held bool
-	// Awaited lists the hosts whose result this host waits for. The caller adds any that is unreachable to
-	// Authority.Others as PhaseLost.
+	// Awaited lists the hosts that act on the rule first, and whose result this host waits for. The caller must add each
+	// unreachable one to Authority.Others, with PhaseLost.
 	Awaited []string
 
 	id   uint64
@@ -153,7 +151,7 @@ func (e *Engine) Step(now Boot, facts []Fact) ([]Firing, Boot) {
 	for i := range facts {
 		e.applyFact(now, &facts[i])
 		if !facts[i].Value.Known() {
-			e.forgetIfUnknown(facts[i].Target)
+			e.forgetTargetIfNoValues(facts[i].Target)
 		}
 	}
 
@@ -162,8 +160,8 @@ func (e *Engine) Step(now Boot, facts []Fact) ([]Firing, Boot) {
 	return e.firings, e.Wake()
 }
 
-// Wake returns the time of the next Step if no facts arrive earlier. A time that is not
-// after now means at once. Any other method may bring it forward.
+// Wake returns when Step must next be called if no facts arrive earlier. If that time has been reached, Step is due at once.
+// Any other method of the engine may make the time earlier.
 func (e *Engine) Wake() Boot { return e.agenda.nextStep }
 
 // advanceClock moves the engine's time to now, but never backwards, and returns it.
@@ -181,11 +179,11 @@ func (e *Engine) detectPause(now Boot) {
 	e.started = true
 }
 
-// Doubts returns until when the host distrusts its view of other hosts after a pause. A time that is not after now
-// means that it trusts that view.
+// Doubts returns the end of the period, after a pause of this host, in which it distrusts its view of other hosts. If that
+// time has been reached, the host trusts its view.
 func (e *Engine) Doubts() Boot { return e.guard.doubtUntil }
 
-// evaluate evaluates the marked instances and updates the wake time.
+// evaluate evaluates all queued rule instances, and updates the time of the next Step.
 func (e *Engine) evaluate(now Boot) {
 	for len(e.agenda.toEvaluate) > 0 {
 		inst := e.agenda.toEvaluate[len(e.agenda.toEvaluate)-1]
@@ -201,8 +199,8 @@ func (e *Engine) evaluate(now Boot) {
 	e.agenda.updateNextStep(now)
 }
 
-// proposeQueuedActions proposes the instances that want to act: rules of an app before rules of the
-// mesh, then the least disruptive action first.
+// proposeQueuedActions proposes the actions of the queued rule instances. Rules that belong to an app go before mesh-wide
+// rules, and within each group the least disruptive action goes first.
 func (e *Engine) proposeQueuedActions(now Boot) {
 	if len(e.agenda.toPropose) > 1 {
 		slices.SortFunc(e.agenda.toPropose, compareProposals)
@@ -236,12 +234,12 @@ func boolToInt(b bool) int {
 // TakeOutcomes returns the outcomes since its last call.
 func (e *Engine) TakeOutcomes() []Outcome { return e.outbox.take() }
 
-// TakeRecords returns the records made since its last call, in order. The facts in a
-// record from Permit are valid until the next call of the engine.
+// TakeRecords returns the journal records made since its last call, in order. The facts in a record that Engine.Permit made
+// are valid only until the next call of the engine.
 func (e *Engine) TakeRecords() []Record { return e.journal.take() }
 
-// SetRules replaces the rules. A rule with the same name and hash keeps its state.
-// Actions that are under way still have to be ended by Done.
+// SetRules replaces the rules. A rule with the same name and hash keeps its state. The caller must still call Done for the
+// actions that are under way.
 func (e *Engine) SetRules(now Boot, rules []*Rule) {
 	now = e.advanceClock(now)
 	old := e.rules.list
@@ -259,7 +257,7 @@ func (e *Engine) SetRules(now Boot, rules []*Rule) {
 		e.rules.list = append(e.rules.list, s)
 	}
 
-	e.snapshotLost = false // a rule that is added later starts with its full limit
+	e.snapshotLost = false // only the first rules loaded start with exhausted limits; later ones do not
 	for _, s := range old {
 		s.gone = true
 		for k, inst := range e.rules.instances {
@@ -275,7 +273,7 @@ func (e *Engine) SetRules(now Boot, rules []*Rule) {
 		}
 	}
 
-	e.endLostActions(now)
+	e.endInterruptedActions(now)
 	e.evaluate(now)
 }
 
@@ -313,7 +311,7 @@ func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 			continue
 		}
 		inst.addInput(e.cells.cellForRule(id, t))
-		if isHiddenUnderPressure(id) {
+		if isUnreliableUnderHostLoad(id) {
 			inst.addInput(e.cells.get(CheckTimeouts, t))
 			inst.addInput(e.cells.get(AppRunning, t))
 			for _, c := range e.guard.pressure {
@@ -363,12 +361,12 @@ func (e *Engine) dropInstance(k instanceKey, inst *ruleInstance) {
 	if ts := inst.actionTarget; ts != nil && ts.actor == inst {
 		ts.actor = nil
 		if inst.state != StateActing {
-			ts.activeAction = 0 // the action was only proposed
+			ts.activeAction = 0 // free the target: the action was only proposed, and will never start
 		}
 	}
 }
 
-// timeSince returns the time since at, or never if at is unset.
+// timeSince returns the time that has passed since at. If at is unset, it returns the maximum duration, never.
 func timeSince(now, at Boot) time.Duration {
 	if at == unset {
 		return never

@@ -17,8 +17,8 @@ type Explanation struct {
 	Retry   time.Duration `json:"retry,omitempty"`   // the time until the action is tried again
 	Muted   time.Duration `json:"muted,omitempty"`   // remaining time of a maintenance mute
 	Next    string        `json:"next"`              // the next action
-	Rung    int           `json:"rung"`              // index of the current step
-	Tries   int           `json:"tries"`             // actions of the current step without improvement
+	Rung    int           `json:"rung"`              // index of the current step in the rule's escalation
+	Tries   int           `json:"tries"`             // how often the current step has acted without improvement
 	Backoff time.Duration `json:"backoff,omitempty"` // the time until the target may be acted on
 	Streak  int           `json:"streak,omitempty"`  // actions on the target since it was last stable
 	Left    int           `json:"left,omitempty"`    // actions left within the rule's limit
@@ -76,7 +76,7 @@ func (inst *ruleInstance) explain(now Boot) Explanation {
 	if inst.state == StateOff {
 		x.Why = ReasonNoEffect.String()
 	}
-	if why := inst.stagedReason(); why != "" {
+	if why := inst.reasonNotYetInForce(); why != "" {
 		x.Why = cmp.Or(x.Why, ReasonStaged.String()+" ("+why+")")
 	}
 	if inst.rule.Observe {
@@ -110,7 +110,7 @@ func (e *Engine) Known(now Boot, id VarID) []Seen {
 		if c.isExpired(now) {
 			v = Value{}
 		}
-		out = append(out, Seen{id, subjectOf(id, k.t), v, now - c.at})
+		out = append(out, Seen{id, targetWithoutOutputPattern(id, k.t), v, now - c.at})
 	}
 	slices.SortFunc(out, func(a, b Seen) int { return cmp.Compare(a.Target.Name, b.Target.Name) })
 	return out

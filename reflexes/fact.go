@@ -11,16 +11,16 @@ import (
 // Value is the value of a variable. It is flat, comparable and needs no allocation.
 type Value = expr.Value
 
-// Bool returns the value of b.
+// Bool wraps b in a Value.
 func Bool(b bool) Value { return expr.Bool(b) }
 
-// Int returns the value of i.
+// Int wraps i in a Value.
 func Int(i int64) Value { return expr.Int(i) }
 
-// Float returns the value of f, or the unknown value for NaN.
+// Float wraps f in a Value. NaN becomes the unknown value.
 func Float(f float64) Value { return expr.Float(f) }
 
-// Text returns the value of s. Senses should reuse a few existing strings, to avoid allocations.
+// Text wraps s in a Value. Producers of facts should reuse a few existing strings, to avoid allocations.
 func Text(s string) Value { return expr.String(s) }
 
 // Boot is an instant on the boot clock: the time since this host booted, including time spent in suspend. Reflexes
@@ -135,7 +135,7 @@ func (k CauseKind) String() string {
 // Cause is the origin of a fact.
 type Cause struct {
 	Kind CauseKind
-	Act  ActID `json:",omitempty"` // set for CauseAct
+	Act  ActID `json:",omitempty"` // the action that caused the fact; set only if Kind is CauseAct
 	// Chain lists, for CauseChain, the rules whose actions led to the fact, in order and
 	// separated by commas.
 	Chain string `json:",omitempty"`
@@ -148,11 +148,10 @@ type ActID uint64
 // Fact is one observation of one variable of one target. Facts are idempotent: a sense
 // may repeat one, also after a restart.
 //
-// Edges (an exit, a link going down) are reported by a counter: a variable with Edge
-// set, whose value is the target's total so far. Dropping or folding facts therefore
-// loses no edge: a rise by three is three edges, with details for the last. A counter
-// that falls was reset. The variables that describe the last edge (see Var.With) come
-// directly before their counter, with the same At.
+// Single events ("edges"), such as an exit or a link going down, are reported by a counter: a variable with Var.Edge set,
+// whose value is the target's total so far. Dropping or merging facts therefore loses no event: a rise by three means three
+// events, with details only for the last. A counter that falls was reset. The facts with those details (see Var.With) come
+// directly before their counter, with the same timestamp.
 type Fact struct {
 	Var    VarID
 	Target Target
@@ -177,10 +176,10 @@ func (f Fact) String() string {
 
 // Exit describes how a copy's process ended.
 type Exit struct {
-	Copy   string // "web/2"
+	Copy   string // id of the copy, such as "web/2"
 	Count  int64  // exits of this copy so far, including this one
-	Code   int64  // -1 if a signal ended the process
-	Signal string // "SIGKILL"; "" if none did
+	Code   int64  // exit code; -1 if a signal ended the process
+	Signal string // the signal that ended the process, such as "SIGKILL"; "" if none did
 	Unseen bool   // the exit status is unknown, so Code and Signal are meaningless
 	Ran    time.Duration
 	OOM    bool // the OOM killer ended the process
@@ -205,5 +204,5 @@ func (e Exit) Facts(to []Fact) []Fact {
 	)
 }
 
-// Labels returns the value of HostLabels for a host's labels.
+// Labels encodes a host's labels as a value for the variable HostLabels.
 func Labels(labels map[string]string) Value { return Text(expr.JoinLabels(labels)) }

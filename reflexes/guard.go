@@ -12,7 +12,7 @@ type selfDoubtGuard struct {
 	doubtUntil  Boot
 }
 
-// Pressure thresholds above which the timeout of a check is ignored.
+// Resource pressure (PSI) thresholds. Above any of them, timeouts of health checks are blamed on the host and ignored.
 const (
 	cpuPressureLimit    = 0.5
 	memoryPressureLimit = 0.1
@@ -60,8 +60,8 @@ var (
 	pressureLimits = [...]float64{cpuPressureLimit, memoryPressureLimit, ioPressureLimit}
 )
 
-// isHiddenUnderPressure reports whether the guard turns a variable into Unknown while the host is under resource pressure.
-func isHiddenUnderPressure(id VarID) bool {
+// isUnreliableUnderHostLoad reports whether the guard turns a variable into Unknown while the host is under resource pressure.
+func isUnreliableUnderHostLoad(id VarID) bool {
 	return id == CheckFailures || id == CheckTimeouts || id == AppReady
 }
 

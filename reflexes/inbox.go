@@ -1,18 +1,18 @@
 package reflexes
 
-// Inbox buffers facts between two steps of the engine, in bounded memory and without losing counted events (edges). Of
-// any other variable it keeps only the newest value. Excess edges of a target are folded into the last one, whose
-// counter includes them.
+// Inbox buffers facts between two steps of the engine, in bounded memory. For an ordinary variable it keeps only the newest
+// value. For an event counter it keeps each increment (edge) up to a limit, and merges further ones into the last, so that
+// the total stays right.
 //
 // It is not safe for concurrent use.
 type Inbox struct {
 	facts       []Fact
 	spare       []Fact
 	latest      map[inboxKey]int // the index in facts of each variable's newest fact
-	edges       map[inboxKey]int // the number of buffered edges, by counter
-	lastEdgeEnd int              // the length of facts when the last edge was added
-	// Folded is how many edges were merged into others so far. Such edges are still counted, but conditions are not
-	// evaluated for each of them.
+	edges       map[inboxKey]int // number of buffered increments of each event counter
+	lastEdgeEnd int              // index in facts just past the latest fact that belongs to a counted event
+	// Folded is how many counter increments were merged into others so far because the buffer was full. They are still
+	// counted, but conditions are not evaluated for each of them.
 	Folded uint64
 }
 
@@ -21,7 +21,7 @@ type inboxKey struct {
 	t  Target
 }
 
-// maxEdges is how many edges of one counter are buffered individually.
+// maxEdges is how many increments of one counter are buffered individually.
 const maxEdges = 64
 
 // NewInbox returns an empty inbox.
@@ -29,7 +29,7 @@ func NewInbox() *Inbox {
 	return &Inbox{latest: map[inboxKey]int{}, edges: map[inboxKey]int{}}
 }
 
-// Put adds facts. The facts of one edge must come in one call.
+// Put adds facts. A counter's increment and the facts that describe it must be passed in the same call.
 func (b *Inbox) Put(facts ...Fact) {
 	for _, f := range facts {
 		v := f.Var.Info()
@@ -38,8 +38,8 @@ func (b *Inbox) Put(facts ...Fact) {
 			b.putCounterFact(k, f, v)
 			continue
 		}
-		// A value from before an edge is kept, because the edge is evaluated with it. An older
-		// value never replaces a newer one.
+		// Overwrite the variable's buffered value, unless a counted event follows it: that event must be evaluated with the
+		// old value. An older value never replaces a newer one.
 		if i, waits := b.latest[k]; waits && i >= b.lastEdgeEnd {
 			if b.facts[i].At <= f.At {
 				b.facts[i] = f
@@ -51,7 +51,8 @@ func (b *Inbox) Put(facts ...Fact) {
 	}
 }
 
-// putCounterFact appends f. If maxEdges edges are already buffered, f replaces the last fact of its variable instead.
+// putCounterFact appends f, which is a counter's value or a detail of its last event. If maxEdges events of that counter are
+// already buffered, f replaces the last fact of its variable instead.
 func (b *Inbox) putCounterFact(k inboxKey, f Fact, v *Var) {
 	counter := k
 	if v.With != 0 {

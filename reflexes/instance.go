@@ -20,29 +20,29 @@ type ruleInstance struct {
 	heapIndex      int // the index in agenda.heap; -1 if the instance is not in it
 
 	state         State
-	truth         expr.Truth // the last result of the when condition
-	clearTruth    expr.Truth // the last result of the clear condition
+	truth         expr.Truth // the last result of the rule's "when" condition
+	clearTruth    expr.Truth // the last result of the rule's "clear" condition
 	evaluatedAt   Boot       // time of the last evaluation
 	heldFor       time.Duration
 	clearHeldFor  time.Duration
 	stateSince    Boot // when the state was entered
 	incidentStart Boot // when the incident began
-	falseSince    Boot // since when the condition has been seen false without a break, else unset
-	everFalse     bool // the when condition has been false since this engine started
-	stableAt      Boot // when the condition last completed a stable period of being false; unset if never
+	falseSince    Boot // start of the current period in which the condition is false; otherwise unset
+	everFalse     bool // the "when" condition has been false at least once since this engine started
+	stableAt      Boot // when the condition was last found to have been false for stablePeriod; or unset
 	unknownSince  Boot // since when the condition is Unknown; unset if it is known
 	missingVar    VarID
-	undecided     bool     // the outcome Undecided was emitted
-	triggerCell   *varCell // the cell that changed last when the condition began to hold
+	undecided     bool     // it has been reported (as Undecided) that the condition stays unknown
+	triggerCell   *varCell // the most recently changed variable at the time the condition became true
 
-	pendingEdges   int64 // counted events that wait for an action
-	undecidedEdges int64 // counted events that cannot be judged until an unknown variable is known
-	edgeCause      Cause // the cause of the last edge
-	lastEdgeAt     Boot  // when the last edge arrived; unset if none did
+	pendingEdges   int64 // number of triggering events that the rule has not acted on yet
+	undecidedEdges int64 // number of events for which the condition is undecided, as a variable is unknown
+	edgeCause      Cause // the cause of the last event that triggered the rule
+	lastEdgeAt     Boot  // when the last triggering event arrived; unset if none did
 	step           int   // index of the current step
-	tries          int   // actions of the current step without improvement
+	tries          int   // how often the current step has acted without improvement
 	effectChecked  bool  // the effect of the last action has been judged
-	actionLasts    bool  // the last action lasts until the incident ends; see actionIsLasting
+	actionLasts    bool  // the last action lasts until the incident ends; see actionLastsWholeIncident
 	lastAction     Boot  // when the last action ended, or was refused for good; unset if never
 	actionTarget   *targetState
 	proposalID     uint64 // the ID of the open proposal; 0 if there is none
@@ -50,23 +50,23 @@ type ruleInstance struct {
 
 	refusal        Reason
 	retryAt        Boot   // when a refused action is tried again
-	refusalDetail  string // the detail of the refusal
-	refusalCount   int    // refusals for the same reason since one was last emitted
+	refusalDetail  string // text that explains why the action was last refused
+	refusalCount   int    // number of refusals since the last one that was reported
 	reportedAt     Boot
 	alertedAt      Boot
 	lastDryRun     dryRun // the last dry run emitted in this incident
-	skipReportedAt Boot   // when it was last reported that an edge was skipped because of its chain of causes
+	skipReportedAt Boot   // time of the last report that an event was ignored because a reflex caused it
 
 	blockedSince Boot   // since when the instance has wanted to act but was refused; unset if it is not blocked
 	blockedBy    Reason // the last reason for which the instance was blocked
 
-	onTrial      bool // the instance took an action that hosts take in turns, and that action has not helped yet
+	onTrial      bool // it has tried an action that hosts take in turns, and has seen no improvement yet
 	lastFailed   bool // the last action ended with an error
 	targetAbsent bool // the last action had nothing to act on
 	resumed      bool // the instance wanted to act when the previous agent ended, and has not acted since
 }
 
-// dryRun is the action that a rule would have taken if it were not observing or staged.
+// dryRun is an action that was only reported, because its rule is in observe mode or not yet in force on this host.
 type dryRun struct {
 	action, detail string
 	reason         Reason
@@ -107,7 +107,7 @@ func (inst *ruleInstance) wantsToAct() bool {
 
 func (inst *ruleInstance) conditionHolds() bool { return inst.truth == expr.True }
 
-// deadline returns when the instance needs evaluation even without new facts.
+// deadline returns when the instance must next be evaluated, even if no new facts arrive.
 func (inst *ruleInstance) deadline(now Boot) Boot {
 	at := never
 	sooner := func(t Boot) {
@@ -117,7 +117,7 @@ func (inst *ruleInstance) deadline(now Boot) Boot {
 	}
 
 	if len(inst.rule.edgeCounters) == 0 {
-		inst.visitLevelRuleDeadlines(now, sooner)
+		inst.visitConditionDeadlines(now, sooner)
 	}
 	switch inst.state {
 	case StateFiring, StateExhausted:
@@ -130,7 +130,7 @@ func (inst *ruleInstance) deadline(now Boot) Boot {
 			sooner(inst.alertedAt + exhaustedRepeatInterval)
 		}
 	case StateCooling:
-		sooner(inst.lastAction + inst.effectDelay())
+		sooner(inst.lastAction + inst.delayBeforeEffectCheck())
 		if len(inst.rule.edgeCounters) > 0 {
 			inst.visitStablePeriodDeadlines(now, sooner)
 		}
@@ -141,7 +141,7 @@ func (inst *ruleInstance) deadline(now Boot) Boot {
 	}
 
 	if inst.unknownSince != unset && !inst.undecided {
-		sooner(inst.unknownSince + 3*inst.unknownTimeout())
+		sooner(inst.unknownSince + 3*inst.toleratedUnknownDuration())
 	}
 	return at
 }
@@ -154,16 +154,16 @@ func (inst *ruleInstance) visitStablePeriodDeadlines(now Boot, visit func(Boot))
 		visit(inst.falseSince + stablePeriod)
 	}
 	switch {
-	case inst.actionTarget == nil || !inst.actionTarget.hasHealth():
+	case inst.actionTarget == nil || !inst.actionTarget.hasHealthVariable():
 	case inst.actionTarget.healthySince == unset:
-		visit(now + stablePeriod) // poll: recovery does not wake the instance
+		visit(now + stablePeriod) // poll, because the target becoming healthy does not trigger an evaluation
 	default:
 		visit(inst.actionTarget.healthySince + stablePeriod)
 	}
 }
 
-// visitLevelRuleDeadlines calls visit with each time at which a level-triggered rule may change without new facts.
-func (inst *ruleInstance) visitLevelRuleDeadlines(now Boot, visit func(Boot)) {
+// visitConditionDeadlines calls visit with each time at which a level-triggered rule may change without new facts.
+func (inst *ruleInstance) visitConditionDeadlines(now Boot, visit func(Boot)) {
 	if inst.state == StatePending && inst.truth == expr.True {
 		visit(inst.evaluatedAt + min(inst.rule.holdFor-inst.heldFor, evaluateInterval))
 	}
@@ -183,17 +183,17 @@ func (inst *ruleInstance) visitLevelRuleDeadlines(now Boot, visit func(Boot)) {
 	}
 }
 
-// effectDelay returns how long the engine waits after an action before it judges the effect.
-func (inst *ruleInstance) effectDelay() time.Duration {
+// delayBeforeEffectCheck returns how long the engine waits after an action before it judges the effect.
+func (inst *ruleInstance) delayBeforeEffectCheck() time.Duration {
 	if len(inst.rule.edgeCounters) > 0 {
 		return inst.rule.cooldown
 	}
 	return max(settleTime, inst.rule.cooldown)
 }
 
-// unknownTimeout returns how long a variable of the condition may normally be unknown. Undecided is emitted after three
-// times as long.
-func (inst *ruleInstance) unknownTimeout() time.Duration {
+// toleratedUnknownDuration returns how long a variable of the condition may normally be unknown. After three times as long, the engine
+// emits the outcome Undecided.
+func (inst *ruleInstance) toleratedUnknownDuration() time.Duration {
 	if inst.missingVar != 0 {
 		if inst.rule.maxAge > 0 {
 			return inst.rule.maxAge
@@ -210,14 +210,14 @@ func (inst *ruleInstance) cause(now Boot) Cause {
 	if len(inst.rule.edgeCounters) > 0 {
 		return inst.edgeCause
 	}
-	// A value that an action changed is attributed to that action only for one stable period.
+	// If an action changed the triggering value, that action counts as the cause only for stablePeriod.
 	if c := inst.triggerCell; c != nil && (c.cause.Kind != CauseAct || now-c.at < stablePeriod && now-inst.incidentStart < stablePeriod) {
 		return c.cause
 	}
 	return Cause{}
 }
 
-// withdrawProposal withdraws the instance's proposal.
+// withdrawProposal cancels the action that the instance has proposed, and frees its target for other rules.
 func (inst *ruleInstance) withdrawProposal() {
 	inst.proposalID = 0
 	if ts := inst.actionTarget; ts != nil && ts.actor == inst && ts.activeAction == proposedActID {

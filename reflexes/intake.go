@@ -19,7 +19,7 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 		return
 	}
 
-	subject := subjectOf(f.Var, f.Target)
+	subject := targetWithoutOutputPattern(f.Var, f.Target)
 	if !value.Known() && !e.targets.known[subject] {
 		return // the target is already forgotten
 	}
@@ -29,7 +29,7 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 	c := e.cells[cellKey{f.Var, f.Target}]
 	if c == nil {
 		if f.Var == OutputMatches {
-			return // no rule has this pattern
+			return // no rule watches the copy's output for this pattern
 		}
 		if len(e.cells) >= maxCells {
 			e.stats.Refused++
@@ -50,7 +50,7 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 	changed := value != c.value || f.Cause != c.cause
 	c.at = at
 	if changed {
-		e.targets.watchRestarts(now, c, f, value)
+		e.targets.recordExternalRestart(now, c, f, value)
 		e.changes++
 		c.value, c.cause, c.change = value, f.Cause, e.changes
 	}
@@ -60,10 +60,11 @@ func (e *Engine) applyFact(now Boot, f *Fact) {
 	if v.With == 0 {
 		e.agenda.queueReadersOf(c)
 	}
-	e.targets.watchHealth(now, c)
+	e.targets.recordHealthChange(now, c)
 }
 
-// applyCounterTotal applies a new total of a counter.
+// applyCounterTotal stores the new total of an event counter, and passes its increments on to the windowed counts and the
+// rules that read it.
 func (e *Engine) applyCounterTotal(now Boot, c *varCell, at Boot, total Value, cause Cause) {
 	previous := c.value.AsInt()
 	if total.AsInt() < previous {
@@ -77,13 +78,13 @@ func (e *Engine) applyCounterTotal(now Boot, c *varCell, at Boot, total Value, c
 		w := e.cells.get(id, c.target)
 		w.at, w.value, w.change = at, Value{}, e.changes
 		if total.Known() {
-			w.value = Int(0) // the count is known from now on
+			w.value = Int(0) // only marks the variable as known; the count itself is in w.window
 		}
-		// No rule may react to an edge that already has two actions in its chain of causes. Counting that edge would
-		// emit events that are counted in turn, without end.
+		// Do not count an event whose chain of causes already has two actions, since no rule may react to it. Counting it
+		// would make rules emit further events, which would be counted in turn, without end.
 		if n > 0 && (cause.Kind == CauseNone || cause.Kind == CauseChain && causeChainDepth(cause.Chain) < maxChainDepth) {
 			w.window.add(at, n)
-			w.cause = cause // a rule that reacts to the count continues this chain
+			w.cause = cause // a rule that reacts to the count extends this event's chain of causes
 		}
 		e.agenda.queueReadersOf(w)
 	}

@@ -20,22 +20,22 @@ const (
 	LintSelfTrigger LintKind = "self-trigger" // the rule's action makes its own condition true
 	LintUnreachable LintKind = "unreachable"  // the rule never clears, or never reaches a step
 	LintCaps        LintKind = "caps"         // the rule's limit has no effect
-	LintUnknown     LintKind = "unknown"      // the rule names an undeclared app or sense; see Unknown
+	LintUnknown     LintKind = "unknown"      // the rule names an undeclared app or sense; found by the function Unknown
 )
 
 // Finding is a mistake in a rule, with a remedy.
 type Finding struct {
 	Rule   string   `json:"rule"`
 	App    string   `json:"app,omitempty"`
-	Other  string   `json:"other,omitempty"` // the other rule of a LintFight
+	Other  string   `json:"other,omitempty"` // for LintFight: the rule that this one conflicts with
 	Kind   LintKind `json:"kind"`
 	Refuse bool     `json:"refuse,omitempty"` // the rule must be rejected; if false, the finding is a warning
-	Path   string   `json:"path"`             // within the reflex: "when", "act[1]"
+	Path   string   `json:"path"`             // the faulty field of the reflex, such as "when" or "act[1]"
 	Why    string   `json:"why"`
 	Fix    string   `json:"fix"`
 }
 
-// Problem converts the finding to the form that apply shows.
+// Problem converts the finding to the form that "ganglion apply" prints.
 func (f Finding) Problem() intent.Problem {
 	return intent.Problem{Path: f.Path, Why: f.Why + "; " + f.Fix}
 }
@@ -47,7 +47,7 @@ func Lint(rules []*Rule) []Finding {
 	l := linter{triesLeft: maxTotalCombinations}
 	for _, r := range rules {
 		l.rule = r
-		l.checkMatchAll()
+		l.checkConstantOrTooBroad()
 		l.checkSpelling()
 		l.checkUnreachable()
 		l.checkSelfTrigger()
@@ -72,9 +72,9 @@ func (l *linter) add(kind LintKind, refuse bool, path, why, fix string) {
 	l.found = append(l.found, Finding{Rule: l.rule.Name, App: l.rule.App, Kind: kind, Refuse: refuse, Path: path, Why: why, Fix: fix})
 }
 
-// checkMatchAll finds rules that always or never hold, or that could stop everything. A rule
+// checkConstantOrTooBroad finds rules that always or never hold, or that could stop everything. A rule
 // in observe mode gets only a warning, because that mode exists to reveal such mistakes.
-func (l *linter) checkMatchAll() {
+func (l *linter) checkConstantOrTooBroad() {
 	r := l.rule
 	if len(r.edgeCounters) == 0 && l.isAlways(expr.True, r.when) {
 		l.add(LintMatchAll, !r.Observe, "when", "it holds whatever happens", "compare with a value that is not always on one side; ratios are from 0 to 1")
@@ -87,7 +87,7 @@ func (l *linter) checkMatchAll() {
 		switch {
 		case !step.op.onApp, step.unit != "":
 		case strings.Contains(step.Do.Target, "*"):
-			l.add(LintMatchAll, true, r.actPath(step), fmt.Sprintf("%s names no single target", step), "name the app or the copy; a pattern belongs into scope")
+			l.add(LintMatchAll, true, r.fieldPathOfStep(step), fmt.Sprintf("%s names no single target", step), "name the app or the copy; a pattern belongs into scope")
 		case step.app == "" && !step.restartsExitedCopy && strings.Trim(r.pattern, "*") == "":
 			l.add(LintMatchAll, !r.Observe, "scope", fmt.Sprintf("%s would act on every %s there is", step, r.Scope),
 				fmt.Sprintf("name what it is for, as in scope = %q", r.Scope.String()+":"+scopeExamples[r.Scope]))
@@ -95,8 +95,8 @@ func (l *linter) checkMatchAll() {
 	}
 }
 
-// actPath returns the path of a step within the reflex.
-func (r *Rule) actPath(step *Rung) string {
+// fieldPathOfStep returns the field path of a step in the reflex's declaration, such as "act[1]".
+func (r *Rule) fieldPathOfStep(step *Rung) string {
 	return fmt.Sprintf("act[%d]", slices.IndexFunc(r.source.Act, func(a intent.Action) bool { return a.Op == step.Do.Op && a.Target == step.Do.Target }))
 }
 
@@ -112,7 +112,7 @@ func (l *linter) checkUnreachable() {
 		case step.Do.Op == "drain_self", step.Do.Op == "evict" && step.app == "", step.Do.Op == "stop" && step.app == "":
 			next := &r.Rungs[i+1]
 			if next.op.class != ClassTell {
-				l.add(LintUnreachable, false, r.actPath(next), fmt.Sprintf("after %s there is nothing left for %s to act on", step, next), "make the last resort the last step")
+				l.add(LintUnreachable, false, r.fieldPathOfStep(next), fmt.Sprintf("after %s there is nothing left for %s to act on", step, next), "make the last resort the last step")
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func (l *linter) checkUnreachable() {
 	}
 }
 
-// checkClearCondition finds a clear condition that can never hold, or that can hold together with the when condition.
+// checkClearCondition finds a "clear" condition that can never hold, or that can hold together with the "when" condition.
 func (l *linter) checkClearCondition() {
 	r := l.rule
 	if l.isAlways(expr.False, r.clear) {
@@ -152,7 +152,7 @@ func (l *linter) checkLimit() {
 type varChange struct {
 	op    string
 	id    VarID
-	value Value // the new value; unknown stands for any higher value
+	value Value // the variable's new value; the zero Value means "anything higher than before"
 	brief bool  // the change lasts only until the copy is healthy again
 }
 
@@ -199,7 +199,7 @@ func (r *Rule) actsOnOwnTarget(step *Rung) bool {
 	return step.app == "" || r.Scope != ScopeHost && matchesPattern(r.pattern, step.app) || r.Scope == ScopeCopy && strings.HasPrefix(step.app+"/", r.pattern+"/")
 }
 
-// canMakeTrue reports whether e alone can make a false condition true.
+// canMakeTrue reports whether the change e of one variable can by itself turn the condition from false to true.
 func (l *linter) canMakeTrue(c *expr.Condition, e varChange) bool {
 	found := false
 	l.tryCombinations([]*expr.Condition{c}, nil, func(t []expr.Truth, v *varAssignment) bool {
@@ -232,7 +232,7 @@ func (l *linter) checkConflictingSteps() {
 		for j := range r.Rungs[:i] {
 			a, b := &r.Rungs[j], &r.Rungs[i]
 			if slices.Contains(a.op.conflictsWith, b.Do.Op) && mayShareTarget(r, a, r, b) && b.Do.Op != "evict" && b.Do.Op != "stop" {
-				l.add(LintFight, false, r.actPath(b), fmt.Sprintf("%s undoes %s before it", b, a), "choose one of the two")
+				l.add(LintFight, false, r.fieldPathOfStep(b), fmt.Sprintf("%s undoes %s before it", b, a), "choose one of the two")
 			}
 		}
 	}
@@ -244,12 +244,12 @@ func (l *linter) checkConflictingRules(a, b *Rule) {
 		for j := range b.Rungs {
 			x, y := &a.Rungs[i], &b.Rungs[j]
 			if x.op.leased || y.op.leased {
-				continue // a draining host releases its leases and requests no new ones
+				continue // no conflict: a draining host releases its leases and requests no new ones
 			}
 			if !slices.Contains(x.op.conflictsWith, y.Do.Op) && !slices.Contains(y.op.conflictsWith, x.Do.Op) || !mayShareTarget(a, x, b, y) {
 				continue
 			}
-			how, may := l.canHoldTogether(a, b)
+			how, may := l.conditionsCanBothHold(a, b)
 			if !may {
 				continue
 			}
@@ -263,9 +263,9 @@ func (l *linter) checkConflictingRules(a, b *Rule) {
 	}
 }
 
-// canHoldTogether reports whether the conditions of two rules can hold at once, and describes example values.
-func (l *linter) canHoldTogether(a, b *Rule) (how string, may bool) {
-	apart := map[VarID]bool{} // variables of different targets, whose values may differ
+// conditionsCanBothHold reports whether the conditions of two rules can hold at once, and describes example values.
+func (l *linter) conditionsCanBothHold(a, b *Rule) (how string, may bool) {
+	apart := map[VarID]bool{} // variables that the two rules read from different targets, so values may differ
 	if a.Scope != b.Scope || a.pattern != b.pattern {
 		for _, id := range a.reads {
 			if id.Info().Scope != ScopeHost {

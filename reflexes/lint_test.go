@@ -110,7 +110,7 @@ func TestLintIsBounded(t *testing.T) {
 	l := linter{triesLeft: maxTotalCombinations}
 	for _, a := range rules {
 		for _, b := range rules {
-			l.canHoldTogether(a, b)
+			l.conditionsCanBothHold(a, b)
 		}
 	}
 	if l.triesLeft < 0 {

@@ -22,7 +22,7 @@ const maxTotalCombinations = 1 << 19
 type varAssignment [len(varTable)]Value
 
 // Value implements expr.Source.
-func (v *varAssignment) Value(i int) Value { return v[varOf(i)] }
+func (v *varAssignment) Value(i int) Value { return v[varIDAtIndex(i)] }
 
 // exampleText formats the values of the variables that two rules share, as an example for a finding.
 func (v *varAssignment) exampleText(apart map[VarID]bool, ids []VarID) string {
@@ -48,9 +48,9 @@ func (l *linter) isAlways(want expr.Truth, c *expr.Condition) bool {
 	return decided && same
 }
 
-// tryCombinations calls visit with the results of the conditions for each distinct assignment of values, until visit
-// returns false. Each condition gets its own value for a variable in independent. The result is false if there are too many
-// assignments.
+// tryCombinations evaluates the conditions for each combination of sample values of their variables, and calls visit with
+// the results until it returns false. The conditions share each variable's value, unless the variable is marked as
+// independent. It returns false, without trying any, if there are too many combinations.
 func (l *linter) tryCombinations(list []*expr.Condition, independent map[VarID]bool, visit func([]expr.Truth, *varAssignment) bool) bool {
 	type slot struct {
 		id     VarID
@@ -67,7 +67,7 @@ func (l *linter) tryCombinations(list []*expr.Condition, independent map[VarID]b
 	}
 	for i, c := range list {
 		for _, n := range c.Reads() {
-			id := varOf(n)
+			id := varIDAtIndex(n)
 			switch {
 			case independent[id]:
 				add(id, i, c)
@@ -82,7 +82,7 @@ func (l *linter) tryCombinations(list []*expr.Condition, independent map[VarID]b
 	}
 	l.triesLeft -= total
 
-	// Each n encodes one combination, with a digit for each slot.
+	// Read n as a mixed-radix number: each digit selects the value of one variable.
 	vals := make([]varAssignment, len(list))
 	truths := make([]expr.Truth, len(list))
 	for n := range total {
@@ -188,7 +188,7 @@ func (v *Var) bounds() (lo, hi float64) {
 	case v.Unit == "ratio":
 		return 0, 1
 	case v.Edge:
-		return 1, far // a counter is evaluated only after an edge
+		return 1, far // a rule reads a counter only after it has been incremented
 	}
 	return 0, far
 }

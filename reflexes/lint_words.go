@@ -38,7 +38,7 @@ func (l *linter) checkSpelling() {
 
 func (l *linter) checkStringValues(field string, c *expr.Condition) {
 	for _, n := range c.Reads() {
-		id := varOf(n)
+		id := varIDAtIndex(n)
 		consts, only := c.Compared(n)
 		if knownStringValues[id] == nil || !only {
 			continue

@@ -56,14 +56,14 @@ func (m *stateMachine) evaluateLevelRule(now Boot, inst *ruleInstance) {
 	m.endIncidentIfCleared(now, inst)
 }
 
-// noteStablePeriod records that the condition has been false for a stable period, if it has. It then also resets the back-off of a
-// target that has no health variable.
+// noteStablePeriod records the time if the condition has been false for at least stablePeriod. In that case it also resets
+// the back-off of the action's target, if no variable shows that target's health.
 func (inst *ruleInstance) noteStablePeriod(now Boot) {
 	if inst.falseSince == unset || now-inst.falseSince < stablePeriod {
 		return
 	}
 	inst.stableAt = now
-	if inst.actionTarget != nil && inst.actionTarget.healthySince == unset && inst.actionTarget.activeAction == 0 && !inst.actionTarget.hasHealth() {
+	if inst.actionTarget != nil && inst.actionTarget.healthySince == unset && inst.actionTarget.activeAction == 0 && !inst.actionTarget.hasHealthVariable() {
 		inst.actionTarget.streak, inst.actionTarget.nextAllowed = 0, 0
 	}
 }
@@ -88,27 +88,26 @@ func (m *stateMachine) advanceInactive(now Boot, inst *ruleInstance) {
 			inst.heldFor = 0
 		}
 		if inst.heldFor >= inst.rule.holdFor {
-			m.activate(now, inst)
+			m.beginIncident(now, inst)
 		}
 	}
 }
 
-// activate begins an incident. If the condition returns before a stable period has
-// passed, the last action counts as ineffective. A condition that was briefly false
-// proves nothing, because a restart resets many variables.
-func (m *stateMachine) activate(now Boot, inst *ruleInstance) {
+// beginIncident begins an incident. If the condition is true again within stablePeriod, the last action counts as ineffective. A
+// condition that was only briefly false proves nothing, because a restart resets many variables.
+func (m *stateMachine) beginIncident(now Boot, inst *ruleInstance) {
 	inst.enterState(now, StateFiring)
 	inst.incidentStart, inst.clearHeldFor = now, 0
 	inst.refusal, inst.refusalCount, inst.reportedAt, inst.retryAt = ReasonNone, 0, unset, 0
 	inst.lastDryRun = dryRun{}
-	m.countNoEffect(now, inst)
+	m.countIneffectiveAction(now, inst)
 	if inst.state == StateFiring {
 		m.agenda.queueProposal(inst)
 	}
 }
 
-// endIncidentIfCleared ends the incident once the clear condition has held for clear_for. The default for clear is the
-// negation of when.
+// endIncidentIfCleared ends the incident once the rule's "clear" condition has held for clear_for. By default, "clear" is
+// the negation of the "when" condition.
 func (m *stateMachine) endIncidentIfCleared(now Boot, inst *ruleInstance) {
 	over := negate(inst.truth)
 	if inst.rule.clear != nil {
@@ -137,7 +136,7 @@ func negate(t expr.Truth) expr.Truth {
 	return expr.Unknown
 }
 
-// endIncident ends the incident.
+// endIncident emits the outcome Cleared, and returns the instance to StateInactive.
 func (m *stateMachine) endIncident(now Boot, inst *ruleInstance) {
 	inst.withdrawProposal()
 	m.outbox.emit(Outcome{Kind: Cleared, Rule: inst.rule.Name, Target: inst.target, At: now, Held: now - inst.incidentStart})
@@ -149,7 +148,8 @@ func (m *stateMachine) endIncident(now Boot, inst *ruleInstance) {
 	}
 }
 
-// noteUnknownCondition emits Undecided once when a condition has been Unknown for long.
+// noteUnknownCondition tracks how long the condition has been unknown, and emits the outcome Undecided once if that lasts
+// too long.
 func (m *stateMachine) noteUnknownCondition(now Boot, inst *ruleInstance, res expr.Result) {
 	if res.Truth != expr.Unknown {
 		inst.unknownSince, inst.undecided, inst.missingVar = unset, false, 0
@@ -159,9 +159,9 @@ func (m *stateMachine) noteUnknownCondition(now Boot, inst *ruleInstance, res ex
 		inst.unknownSince = now
 	}
 	if res.Missing >= 0 {
-		inst.missingVar = varOf(res.Missing)
+		inst.missingVar = varIDAtIndex(res.Missing)
 	}
-	if !inst.undecided && now-inst.unknownSince >= 3*inst.unknownTimeout() {
+	if !inst.undecided && now-inst.unknownSince >= 3*inst.toleratedUnknownDuration() {
 		inst.undecided = true
 		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name, Target: inst.target, At: now, Var: inst.missingVar}
 		if res.Err != nil {
@@ -181,7 +181,7 @@ func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64
 		inst.undecidedEdges = 0
 		return
 	case expr.Unknown:
-		inst.undecidedEdges += n // evaluated again when more is known
+		inst.undecidedEdges += n // these events are evaluated again once the missing variable is known
 		return
 	}
 
@@ -189,7 +189,7 @@ func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64
 	inst.undecidedEdges = 0
 	c := m.cells.cellForRule(inst.rule.edgeCounters[0], inst.target)
 	inst.view.captureFacts(now)
-	if r := m.journal.checkCause(inst, c.cause); r != ReasonNone {
+	if r := m.journal.checkCauseMayTriggerRule(inst, c.cause); r != ReasonNone {
 		m.skipCounterIncrement(now, inst, r, c.cause)
 		return
 	}
@@ -201,15 +201,15 @@ func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64
 	inst.pendingEdges += n
 	inst.edgeCause = c.cause
 	if !inst.isActive() {
-		m.activate(now, inst)
+		m.beginIncident(now, inst)
 	} else if inst.state == StateCooling {
-		m.countNoEffect(now, inst)
+		m.countIneffectiveAction(now, inst)
 	}
 }
 
-// skipCounterIncrement ignores an edge whose cause must not trigger the rule, and emits Suppressed. If the edge comes
-// from an event, it emits at most once a minute, because other rules may react to that outcome too. It emits nothing
-// for the rule's own events.
+// skipCounterIncrement ignores a counter increment whose cause must not trigger the rule, and emits the outcome Suppressed.
+// If the increment comes from a reflex's event, it emits at most once a minute, because other rules may react to that
+// outcome too. It emits nothing for the rule's own events.
 func (m *stateMachine) skipCounterIncrement(now Boot, inst *ruleInstance, r Reason, c Cause) {
 	chain := m.journal.causeChain(c)
 	if c.Kind == CauseChain {
@@ -222,8 +222,8 @@ func (m *stateMachine) skipCounterIncrement(now Boot, inst *ruleInstance, r Reas
 	m.outbox.emit(Outcome{Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, At: now, Facts: inst.view.facts, Chain: appendToCauseChain(chain, inst.rule.Name)})
 }
 
-// evaluateEdgeRule advances an edge-triggered rule: it evaluates undecided edges again, and ends the incident after a quiet
-// period.
+// evaluateEdgeRule advances an edge-triggered rule. It re-evaluates the events for which the condition was unknown, and ends
+// the incident after a quiet period.
 func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
 	if inst.undecidedEdges > 0 {
 		n := inst.undecidedEdges
@@ -231,7 +231,7 @@ func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
 		wasUndecided := inst.undecided
 		m.onCounterIncrements(now, inst, n)
 		if inst.undecided && !wasUndecided {
-			inst.undecidedEdges = 0 // too late to act; Undecided was emitted
+			inst.undecidedEdges = 0 // drop the events: they were reported as undecided, and it is too late to act
 		}
 	}
 
@@ -244,10 +244,9 @@ func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
 	}
 }
 
-// isStable reports whether a stable period has passed since the last action, so that the
-// next fault counts as a new one. The condition of a level rule must have been false for
-// that period. If the rule acted on its own target, the target must also have been
-// healthy.
+// isStable reports whether stablePeriod has passed since the last action, so that the next fault counts as a new one. The
+// condition of a level-triggered rule must have been false for that period. If the rule acted on its own target, the target
+// must also have been healthy.
 func (m *stateMachine) isStable(now Boot, inst *ruleInstance) bool {
 	if inst.lastAction == unset {
 		return true
@@ -260,11 +259,11 @@ func (m *stateMachine) isStable(now Boot, inst *ruleInstance) bool {
 		}
 	}
 
-	if inst.actionTarget == nil || !inst.actionTarget.hasHealth() {
+	if inst.actionTarget == nil || !inst.actionTarget.hasHealthVariable() {
 		return now >= after
 	}
 	inst.actionTarget = m.targets.state(inst.actionTarget.target) // the target may have been forgotten and added again
-	inst.actionTarget.resetIfStable(now)
+	inst.actionTarget.resetBackoffIfStable(now)
 	return inst.actionTarget.stableAt >= after
 }
 
@@ -277,7 +276,7 @@ func (m *stateMachine) advanceAction(now Boot, inst *ruleInstance) {
 	case StateFiring, StateExhausted:
 		m.advanceFiring(now, inst)
 	case StateCooling:
-		m.checkEffect(now, inst)
+		m.checkIfActionHelped(now, inst)
 	case StateOff:
 		if now-inst.alertedAt >= offRepeatInterval {
 			m.alertOperator(now, inst, Off, ReasonNoEffect)
@@ -287,7 +286,7 @@ func (m *stateMachine) advanceAction(now Boot, inst *ruleInstance) {
 
 func (m *stateMachine) advanceFiring(now Boot, inst *ruleInstance) {
 	if inst.proposalID != 0 && now-inst.proposedAt >= proposalTimeout {
-		inst.withdrawProposal() // Permit was never called
+		inst.withdrawProposal() // the caller never passed the proposed action to Engine.Permit
 	}
 	if inst.state == StateExhausted && timeSince(now, inst.alertedAt) >= exhaustedRepeatInterval {
 		m.alertOperator(now, inst, Exhausted, inst.refusal)
@@ -297,9 +296,9 @@ func (m *stateMachine) advanceFiring(now Boot, inst *ruleInstance) {
 	}
 }
 
-// checkEffect checks whether an action has helped, once the target has had time to settle.
-func (m *stateMachine) checkEffect(now Boot, inst *ruleInstance) {
-	if inst.actionIsLasting() || now-inst.lastAction < inst.effectDelay() {
+// checkIfActionHelped checks whether an action has helped, once the target has had time to settle.
+func (m *stateMachine) checkIfActionHelped(now Boot, inst *ruleInstance) {
+	if inst.actionLastsWholeIncident() || now-inst.lastAction < inst.delayBeforeEffectCheck() {
 		return
 	}
 	if len(inst.rule.edgeCounters) > 0 {
@@ -309,21 +308,21 @@ func (m *stateMachine) checkEffect(now Boot, inst *ruleInstance) {
 		return
 	}
 	if inst.truth == expr.True && (inst.effectChecked || inst.view.isSampledSince(inst.lastAction)) {
-		m.countNoEffect(now, inst)
+		m.countIneffectiveAction(now, inst)
 		if inst.state == StateCooling {
 			m.fireAgain(now, inst)
 		}
 	}
 }
 
-// actionIsLasting reports whether the last action lasts until the incident ends. Leased actions
+// actionLastsWholeIncident reports whether the last action lasts until the incident ends. Leased actions
 // and notifications do, so an incident is notified only once.
-func (inst *ruleInstance) actionIsLasting() bool {
+func (inst *ruleInstance) actionLastsWholeIncident() bool {
 	return inst.state == StateCooling && inst.actionLasts
 }
 
-// onlyNotifies reports whether the current step of a level-triggered rule only notifies. A last step whose action has
-// nothing to act on counts too.
+// onlyNotifies reports whether the current step of a level-triggered rule only notifies. It is also true for the rule's last
+// step if this host has nothing for that step to act on.
 func (inst *ruleInstance) onlyNotifies() bool {
 	return len(inst.rule.edgeCounters) == 0 && (inst.currentStep().op.class == ClassTell || inst.targetAbsent && inst.step == len(inst.rule.Rungs)-1)
 }
@@ -334,9 +333,9 @@ func (m *stateMachine) fireAgain(now Boot, inst *ruleInstance) {
 	m.agenda.queueProposal(inst)
 }
 
-// countNoEffect counts an action that brought no improvement. After maxIneffectiveActions of them, the instance
+// countIneffectiveAction counts an action that brought no improvement. After maxIneffectiveActions of them, the instance
 // escalates to the next step or turns off.
-func (m *stateMachine) countNoEffect(now Boot, inst *ruleInstance) {
+func (m *stateMachine) countIneffectiveAction(now Boot, inst *ruleInstance) {
 	if m.isStable(now, inst) {
 		inst.resetSteps()
 		return
@@ -354,7 +353,7 @@ func (m *stateMachine) countNoEffect(now Boot, inst *ruleInstance) {
 		inst.step++
 		inst.tries = 0
 	case step.restartsExitedCopy, step.op.leased, step.op.class == ClassTell: // these actions disrupt nothing, so the rule stays on
-	case inst.targetAbsent: // nothing was tried
+	case inst.targetAbsent: // the action had nothing to act on, so it has not failed
 	case inst.rule.firesOnEachEvent(): // another file change or event does not show that the action failed
 	default:
 		inst.pendingEdges = 0

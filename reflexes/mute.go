@@ -1,7 +1,7 @@
 package reflexes
 
-// muteKey identifies the subject of a mute: a rule, a target, or everything if neither is set. A deploy has its own
-// key, so that an operator's mute outlasts the deploy's.
+// muteKey identifies what is muted: a rule, a target, or everything if neither is set. Mutes for a deploy have separate
+// keys, so that the end of a deploy does not end an operator's mute.
 type muteKey struct {
 	rule      string
 	target    Target

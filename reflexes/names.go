@@ -11,7 +11,7 @@ import (
 // Declared lists the apps and senses of a mesh.
 type Declared struct{ Apps, Senses []string }
 
-// Unknown finds names in rules that the mesh does not declare. They are probably typos,
+// Unknown finds the names of apps and senses that rules use, but that the mesh does not declare. They are probably typos,
 // but may be declared later.
 func Unknown(rules []*Rule, mesh Declared) (found []Finding) {
 	for _, r := range rules {
@@ -36,7 +36,7 @@ func Unknown(rules []*Rule, mesh Declared) (found []Finding) {
 		}
 		for i := range r.Rungs {
 			if step := &r.Rungs[i]; step.op.onApp && r.UnitOf(step) == "" {
-				checkName(r.actPath(step), "app", step.app, mesh.Apps)
+				checkName(r.fieldPathOfStep(step), "app", step.app, mesh.Apps)
 			}
 		}
 	}

@@ -19,8 +19,8 @@ func (b *outbox) take() []Outcome {
 
 // emit queues an outcome, with a copy of its facts. o.At must be the engine's current time.
 func (b *outbox) emit(o Outcome) {
-	if o.Kind != Finished { // Finished carries the stage of the version that acted
-		o.Stage = b.rules.stageOf(o.Rule)
+	if o.Kind != Finished { // a Finished outcome already has the staging ID of the rule version that acted
+		o.Stage = b.rules.stagingIDOfRule(o.Rule)
 	}
 	if o.Chain == "" {
 		o.Chain = b.causeChainOf(o)
@@ -31,16 +31,16 @@ func (b *outbox) emit(o Outcome) {
 	b.outcomes = append(b.outcomes, o)
 }
 
-// emitResult emits the result of an action from its record, because the rule may be gone or
-// its facts may have changed.
+// emitResult emits the result of an action. It takes the details from the action's journal record, because the rule may be
+// gone or its facts may have changed.
 func (b *outbox) emitResult(f *runningAction, o Outcome) {
 	rec := &f.intent
 	o.Rule, o.Target, o.Action, o.Act, o.Chain = rec.Rule, rec.Target, rec.Action, rec.Act, rec.Through()
-	o.Facts, o.Sensed, o.Stage = rec.Facts, f.sensed, b.rules.stageOfRecord(rec)
+	o.Facts, o.Sensed, o.Stage = rec.Facts, f.sensed, b.rules.stagingIDOfRecord(rec)
 	b.emit(o)
 }
 
-// causeChainOf returns the chain of causing rules that an outcome passes on to its event.
+// causeChainOf returns the value for o.Chain: the rules whose actions led to the outcome, followed by its own rule.
 func (b *outbox) causeChainOf(o Outcome) string {
 	if r := b.journal.findIntentRecord(o.Act); o.Act != 0 && r != nil {
 		return r.Through()

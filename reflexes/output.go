@@ -15,8 +15,8 @@ func (r *Rule) OutputTarget(copy Target) Target {
 	return Target{ScopeCopy, copy.Name + patternSeparator + r.source.Output}
 }
 
-// subjectOf returns the target that a fact is about. For OutputMatches, that is t without its output pattern.
-func subjectOf(id VarID, t Target) Target {
+// targetWithoutOutputPattern returns the target that a fact is about. For OutputMatches, that is t without its output pattern.
+func targetWithoutOutputPattern(id VarID, t Target) Target {
 	if id == OutputMatches {
 		t.Name, _, _ = strings.Cut(t.Name, patternSeparator)
 	}

@@ -11,25 +11,25 @@ import (
 type Authority struct {
 	Frozen     bool     // the whole mesh is frozen
 	FrozenApps []string // apps that are frozen
-	Hard       bool     // the freeze also blocks restarts in place
-	SameRule   int      // hosts, including this one, on which the rule fired or wanted to in the last minute; see Engine.Wants
+	Hard       bool     // the freeze is hard: it also blocks restarts of copies on their own host
+	SameRule   int      // how many hosts, with this one, wanted the rule's action in the last minute (Engine.Wants)
 	GateShut   bool     // the failure gate is closed on this host
 	Needless   bool     // the action's goal is already met, or under way
-	Permitted  bool     // for class B: the action may start, and then asks the leader for its permit
-	NoToken    bool     // if not Permitted: true if the leader denied the last permit, false if no leader can be asked
-	AskAt      Boot     // if not Permitted: when a leader is asked again
-	Lacks      string   // why there is no permit, or no lease
-	Asking     bool     // for claim: the lease is being requested, so no refusal is emitted yet
-	Leased     bool     // for claim: this host holds the lease
-	Staged     string   // for class B: why the rule is not in force on this host now; empty if it is
+	Permitted  bool     // a mesh-wide action may start; it then asks the leader for its permit
+	NoToken    bool     // why Permitted is false: the leader denied the last permit (true), or is unreachable
+	AskAt      Boot     // when the leader will be asked again, if Permitted is false
+	Lacks      string   // text that explains why the leader's permit or the lease is missing
+	Asking     bool     // the lease for a claim action is being requested, so report no refusal yet
+	Leased     bool     // this host holds the lease that a claim action needs
+	Staged     string   // for a mesh-wide action: why the rule is not in force on this host; "" if it is
 	Scarce     bool     // acting would leave too few ready copies
-	Listening  bool     // the action stops a ready copy, and other hosts may be about to announce that they do too
+	Listening  bool     // the action stops a ready copy, so wait to hear whether other hosts stop one too
 	Absent     bool     // the action is on an app or a copy that this host does not have
-	Repair     bool     // for class B: the host allows the action as a local repair, which needs no leader
+	Repair     bool     // the host allows this mesh-wide action as a local repair, which needs no leader
 
-	Others      []HostPhase // the rule's phase on the other hosts that have announced one
-	JustStarted bool        // this agent has just started, and may not have heard all phases yet
-	CutOff      bool        // this host reaches no other, so their silence says nothing about them
+	Others      []HostPhase // how far other hosts have got with the same rule, as they have announced it
+	JustStarted bool        // this agent has just started, and may have missed other hosts' announcements
+	CutOff      bool        // this host can reach no other host, so a lack of announcements proves nothing
 }
 
 // Act is a permitted action. It is already recorded and charged to the limits, whether
@@ -40,14 +40,14 @@ type Act struct {
 	Target  Target // the rule's target
 	On      Target // the action's target
 	Tell    []intent.Action
-	Do      intent.Action // Op is "" if the step only notifies
+	Do      intent.Action // the action that changes something; its Op is "" if the step only notifies
 	Class   Class
-	Durable bool   // the action's record must be on disk before the action begins
-	Stage   uint64 // Staging.ID of the rule
-	Chain   string // the chain of causes for the action's effects: the rules that led to it, then its own rule
+	Durable bool   // the action's journal record must be on disk before the action begins
+	Stage   uint64 // identifies the staged rollout of the rule's version (Staging.ID)
+	Chain   string // chain of causes to pass on: the rules that led to this action, then its own rule
 	Sensed  Boot   // when the triggering fact was seen
 	Facts   []Fact
-	Absent  bool // see Authority.Absent; only Tell is to be done
+	Absent  bool // the target is not on this host, so only the notifications in Tell are to be sent
 }
 
 // proposedActID is a placeholder for the ID of an action that is not permitted yet.
@@ -105,7 +105,7 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 		r, retry = e.safeguards.checkLocalLimits(now, inst, ts)
 	}
 
-	staged := inst.stagedReason()
+	staged := inst.reasonNotYetInForce()
 	if staged == "" && step.op.class == ClassB {
 		staged = a.Staged
 	}
@@ -114,7 +114,7 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 	case r == ReasonNone && staged != "":
 		r, inst.refusalDetail = ReasonStaged, staged
 		if step.needsTurnAmongHosts() && !a.Absent {
-			e.safeguards.noteDisruptiveActionWanted(now, inst.shared) // this makes the hosts of the first stages take turns
+			e.safeguards.noteDisruptiveActionWanted(now, inst.shared) // announce it anyway, so that hosts where the rule is already in force take turns
 		}
 	case r == ReasonNone && a.Absent && len(step.Tell) == 0 && !inst.rule.Observe:
 		e.machine.skipAbsentTarget(now, inst)
@@ -122,7 +122,7 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 		return Act{}, false
 	case r == ReasonNone && !a.Absent:
 		e.machine.endActionTrialIfHelped(now, inst)
-		r = e.safeguards.checkMesh(now, inst, a)
+		r = e.safeguards.checkMeshSafeguards(now, inst, a)
 		retry = now + time.Second
 		switch r {
 		case ReasonTokens, ReasonDeadMan:
@@ -172,14 +172,14 @@ func (e *Engine) Leased(now Boot, rule string, t Target) {
 // rule then fires again.
 func (e *Engine) Lapsed(now Boot, rule string, t Target) {
 	now = e.advanceClock(now)
-	if inst := e.rules.instances[instanceKey{rule, t}]; inst != nil && inst.actionIsLasting() && inst.currentStep().op.leased {
-		inst.actionLasts, inst.effectChecked = false, true // the action had helped until its lease ended
+	if inst := e.rules.instances[instanceKey{rule, t}]; inst != nil && inst.actionLastsWholeIncident() && inst.currentStep().op.leased {
+		inst.actionLasts, inst.effectChecked = false, true // losing the lease does not make the action count as ineffective
 		e.machine.fireAgain(now, inst)
 	}
 	e.evaluate(now)
 }
 
-// startAction charges and records an action.
+// startAction counts a permitted action against the limits, journals it, and moves the instance to StateActing.
 func (e *Engine) startAction(now Boot, inst *ruleInstance, ts *targetState, step *Rung) Act {
 	e.lastAction++
 	rec := Record{
@@ -189,7 +189,7 @@ func (e *Engine) startAction(now Boot, inst *ruleInstance, ts *targetState, step
 	rec.Chain = e.journal.causeChain(inst.cause(now))
 
 	before := stateBeforeAction{onTrial: inst.onTrial, edges: inst.pendingEdges, refused: inst.refusal, times: inst.refusalCount, streak: ts.streak, ready: ts.nextAllowed, acted: ts.lastAction, healthy: ts.healthySince}
-	e.safeguards.charge(now, inst.shared, ts, step)
+	e.safeguards.countActionAgainstLimits(now, inst.shared, ts, step)
 	if step.needsExclusiveTarget() {
 		ts.activeAction, ts.actor = e.lastAction, inst
 	}

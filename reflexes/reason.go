@@ -11,7 +11,7 @@ const (
 	ReasonRequested          // a user requested the change
 	ReasonDeploying          // a deploy caused the change, or is under way
 	ReasonOwnAct             // this rule's own action caused the change, perhaps through other rules
-	ReasonDepth              // the chain of causes already has two actions
+	ReasonDepth              // a chain of two reflex actions caused the change, and a third is not allowed
 	ReasonMuted              // an operator has muted the rule or its target for maintenance
 	ReasonSettling           // an action has just been taken on the target
 	ReasonCooldown           // the rule's cooldown has not passed
@@ -35,10 +35,10 @@ const (
 	ReasonIncapable          // this host cannot run the rule
 	ReasonMeaningless        // the condition cannot be evaluated for the current values
 	ReasonObserve            // the rule only observes
-	ReasonAsking             // a leader is being asked
-	ReasonNeedless           // there is nothing to do
+	ReasonAsking             // this host is still waiting for the leader's answer
+	ReasonNeedless           // the action's goal is already met, or under way
 	ReasonListening          // other hosts may be about to announce the same action
-	ReasonStaged             // the rule is new, or was changed, and not in force on this host
+	ReasonStaged             // the rule is new or changed, and its staged rollout has not reached this host
 	ReasonNotDone            // the action was permitted, but blocked afterwards
 	ReasonTurn               // the same rule fires on many hosts, and others act first
 	ReasonAbsent             // the app of the action has no copy on this host
@@ -93,15 +93,15 @@ func (r Reason) String() string {
 // OutcomeKind classifies an Outcome.
 type OutcomeKind uint8
 
-// The kinds of outcome. The first four become events of the same name. Undecided,
-// Exhausted and Off become suppressed events; see also NeedsHuman.
+// The kinds of outcome. Fired, Observed, Suppressed and Cleared are published as events of the same name. Undecided,
+// Exhausted and Off are published as "suppressed" events; see also Outcome.NeedsHuman.
 const (
 	Fired      OutcomeKind = iota + 1 // an action has begun
 	Observed                          // a rule that only observes would have acted
 	Suppressed                        // the rule wants to act, but may not; see Outcome.Reason
 	Cleared                           // the incident has ended
-	Undecided                         // the condition has been Unknown for long
-	Exhausted                         // the rule keeps acting, slowly, and needs an operator's attention
+	Undecided                         // the condition could not be evaluated for a long time
+	Exhausted                         // the rule has acted too often; it goes on slowly, and needs an operator's attention
 	Off                               // the rule has stopped acting on the target, and needs an operator's attention
 	Finished                          // an action has ended
 )
@@ -114,25 +114,26 @@ func (k OutcomeKind) String() string { return outcomeNames[min(int(k), len(outco
 // Outcome is an event in the life of a rule for one target. Its slices are valid until the next call of the engine.
 type Outcome struct {
 	Kind   OutcomeKind
-	Reason Reason // why the action was blocked, or for Observed would have been
+	Reason Reason // why the action was blocked; in a dry run, why it would have been blocked
 	Rule   string
 	Target Target // the rule's target
-	Action string // as in restart("web"); empty if the outcome concerns no action
-	Act    ActID  // set for Fired and Finished, and for Suppressed with ReasonNotDone
+	Action string // the action as written, such as restart("web"); empty if there is none
+	Act    ActID  // the action's ID; set for Fired, Finished, and Suppressed with ReasonNotDone
 	At     Boot
 	Sensed Boot   // for Fired: when the last fact that led to the action was observed
 	Held   Boot   // for Cleared: how long the incident lasted
-	Retry  Boot   // for Suppressed: when the action is tried again; 0 if that depends on others
-	Since  int    // for Suppressed: refusals for Reason since one was last emitted
+	Retry  Boot   // when a suppressed action is tried again; 0 if no time is known
+	Since  int    // for a suppressed action: number of refusals since the last reported one
 	Facts  []Fact // the facts that the rule read
 	Var    VarID  // for Undecided: the unknown variable
 	OK     bool   // for Finished: the action succeeded
 	Lost   bool   // for Finished: the result is unknown
-	// Detail is the error for Finished, the obstacle for ReasonNotDone, the other rule for ReasonPriority, the
-	// leader's answer for ReasonTokens, and the stage for ReasonStaged.
+	// Detail is explanatory text. For a finished action it is the error. For a blocked action it depends on the reason: the
+	// obstacle (ReasonNotDone), the other rule (ReasonPriority), the leader's answer (ReasonTokens), or the rollout stage
+	// (ReasonStaged).
 	Detail string
-	Stage  uint64 // Staging.ID of the rule
-	Chain  string // the rules whose actions led to the outcome, and then Rule, separated by commas
+	Stage  uint64 // identifies the staged rollout of the rule's version (Staging.ID)
+	Chain  string // comma-separated rules whose actions led to the outcome, ending with its own rule
 }
 
 // NeedsHuman reports whether the outcome needs an operator's attention.

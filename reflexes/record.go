@@ -10,7 +10,7 @@ type RecordKind string
 
 // The kinds of record.
 const (
-	RecordIntent RecordKind = "intent" // an action is charged and about to begin
+	RecordIntent RecordKind = "intent" // an action has been counted against the limits, and is about to begin
 	RecordResult RecordKind = "result" // an action has ended
 )
 
@@ -20,7 +20,7 @@ const (
 type Record struct {
 	Kind    RecordKind `json:"kind"`
 	Act     ActID      `json:"act"`
-	At      Boot       `json:"at"` // the time since the boot that the field Boot names
+	At      Boot       `json:"at"` // time of the record, measured from the boot whose ID is in the Boot field
 	Boot    string     `json:"boot,omitempty"`
 	Rule    string     `json:"rule,omitempty"`
 	Hash    string     `json:"hash,omitempty"`
@@ -30,7 +30,7 @@ type Record struct {
 	Action  string     `json:"action,omitempty"`
 	Rung    int        `json:"rung,omitempty"`
 	Chain   string     `json:"chain,omitempty"` // the rules whose actions led to this one; see Cause
-	Loan    uint64     `json:"loan,omitempty"`  // written by the first release; not used
+	Loan    uint64     `json:"loan,omitempty"`  // unused; only journals written by the first release have it
 	Durable bool       `json:"durable,omitempty"`
 	Revives bool       `json:"revives,omitempty"` // the action restarts an exited copy, and does not count against the host's limit
 	// The action holds a lease, and counts against neither the host's limit nor the back-off.
@@ -65,9 +65,9 @@ func appendToCauseChain(chain, rule string) string {
 
 // journal keeps the recent action records, and queues new ones for the engine's caller to write.
 type journal struct {
-	history []Record // a ring of at most maxHistory
-	newest  int      // index in history
-	records []Record // not taken yet
+	history []Record // ring buffer of the last maxHistory records
+	newest  int      // index of the newest record in history
+	records []Record // new records that the caller has not fetched with TakeRecords yet
 	taken   []Record
 }
 
@@ -101,7 +101,7 @@ func (j *journal) drop(act ActID) {
 	j.newest = len(j.history) - 1
 }
 
-// findIntentRecord returns the intent of an action from the history, or nil.
+// findIntentRecord returns the record that was made at the start of an action, or nil if the history does not have it.
 func (j *journal) findIntentRecord(act ActID) *Record {
 	for i := range j.history {
 		r := &j.history[(j.newest-i+2*len(j.history))%len(j.history)]
@@ -134,8 +134,8 @@ func (j *journal) causeChain(c Cause) string {
 	return ""
 }
 
-// checkCause returns why a fact with cause c must not trigger the rule, or ReasonNone.
-func (j *journal) checkCause(inst *ruleInstance, c Cause) Reason {
+// checkCauseMayTriggerRule returns why a fact with cause c must not trigger the rule, or ReasonNone.
+func (j *journal) checkCauseMayTriggerRule(inst *ruleInstance, c Cause) Reason {
 	switch c.Kind {
 	case CauseRequested:
 		return ReasonRequested

@@ -2,8 +2,8 @@ package reflexes
 
 import "time"
 
-// refuse postpones an action until retry and emits the reason. The same reason is
-// emitted at most once a minute.
+// refuse postpones an action until the given retry time, and emits an outcome with the reason. The same reason is emitted at
+// most once a minute.
 func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot) {
 	inst.withdrawProposal()
 	inst.retryAt = max(retry, now+time.Millisecond)
@@ -18,7 +18,7 @@ func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot
 		if !inst.awaitsLeader() {
 			inst.refusal, inst.reportedAt = r, unset
 		}
-		return // only the result of the wait is emitted
+		return // do not report a wait for the leader or other hosts, only its result
 	}
 
 	// A rule that has reached its limit, or whose copy keeps exiting, needs an operator's attention.
@@ -35,7 +35,7 @@ func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot
 		inst.enterState(now, StateFiring)
 	case inst.state == StateExhausted:
 		inst.refusal = r
-		return // Exhausted is emitted periodically instead
+		return // the periodic Exhausted alert reports this refusal instead
 	}
 
 	reportOnce := r == ReasonRequested || r == ReasonDeploying || r == ReasonOwnAct || r == ReasonDepth || r == ReasonLease
@@ -66,7 +66,8 @@ func (m *stateMachine) emitDryRunRefusal(now Boot, inst *ruleInstance, r Reason)
 	m.outbox.emit(Outcome{Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Facts: inst.view.facts})
 }
 
-// recordDryRun emits a dry run, and advances the instance as if it had acted. Only the rule's own limit is charged.
+// recordDryRun reports the action that the rule would have taken, and advances the instance as if it had acted. The action
+// counts only against the rule's own rate limit.
 func (m *stateMachine) recordDryRun(now Boot, inst *ruleInstance, r Reason) {
 	inst.withdrawProposal()
 	o := Outcome{Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Sensed: inst.view.sensed, Facts: inst.view.facts}
@@ -85,8 +86,8 @@ func (m *stateMachine) recordDryRun(now Boot, inst *ruleInstance, r Reason) {
 	m.agenda.queueEvaluation(inst)
 }
 
-// skipAbsentTarget passes over an action that has nothing to act on. The rule goes through its steps at the usual pace, so that it
-// still reaches a later step. Nothing is charged, and the outcome is emitted once.
+// skipAbsentTarget skips an action whose app or copy is not on this host. The rule still escalates at the usual pace, so
+// that it reaches its later steps. The action counts against no limit, and the skip is reported once.
 func (m *stateMachine) skipAbsentTarget(now Boot, inst *ruleInstance) {
 	inst.withdrawProposal()
 	if inst.refusal != ReasonAbsent {

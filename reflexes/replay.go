@@ -24,7 +24,7 @@ type ReplayOptions struct {
 // Replay runs rules over a story, a script of timed facts, with the same engine that hosts run. It returns one line
 // for each outcome, and is deterministic.
 func Replay(rules []*Rule, story []Moment, o ReplayOptions) (string, error) {
-	p := &storyPlayer{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
+	p := &replaySimulator{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
 	if p.options.Takes == 0 {
 		p.options.Takes = 10 * time.Millisecond
 	}
@@ -67,7 +67,7 @@ func Replay(rules []*Rule, story []Moment, o ReplayOptions) (string, error) {
 }
 
 // printPending prints why each waiting rule has not fired yet.
-func (p *storyPlayer) printPending() {
+func (p *replaySimulator) printPending() {
 	for _, x := range p.engine.Explain(p.now-p.offset, "") {
 		inst := p.engine.rules.instances[instanceKey{x.Rule, x.Target}]
 		if inst == nil || inst.state != StatePending && (inst.state != StateInactive || inst.unknownSince == unset || inst.undecided || inst.incidentStart > 0) {
@@ -88,16 +88,16 @@ func (p *storyPlayer) printPending() {
 	}
 }
 
-// storyPlayer simulates the host on which Replay runs a story.
-type storyPlayer struct {
+// replaySimulator simulates the host on which Replay runs a story.
+type replaySimulator struct {
 	rules    []*Rule
 	options  ReplayOptions
 	engine   *Engine
 	now      Boot
-	offset   Boot // the story time of the last boot; the boot clock restarts there
+	offset   Boot // replay time of the last simulated boot, at which the boot clock is zero
 	out      strings.Builder
 	auth     Authority
-	leader   storyLeader
+	leader   simulatedLeader
 	failing  map[string]bool
 	others   map[string]int
 	results  []scheduledResult
@@ -105,28 +105,28 @@ type storyPlayer struct {
 	journal  []Record
 }
 
-// storyPermitDuration is how long the simulated leader answers after a "permit" line in a story.
+// storyPermitDuration is how long the simulated leader stays reachable after a "permit" line in a replay script.
 const storyPermitDuration = 10 * time.Minute
 
-// storyLeader simulates the leader, with its action budget, during a replay.
-type storyLeader struct {
+// simulatedLeader simulates the leader, with its action budget, during a replay.
+type simulatedLeader struct {
 	answersUntil Boot
 	grants       []tokenGrant // sorted by expiry, the earliest first
 }
 
-// tokenGrant holds the budget tokens that one "lend" line of a story provides.
+// tokenGrant holds the tokens of the action budget that one "lend" line of a replay script provides.
 type tokenGrant struct {
 	tokens int
 	until  Boot
 }
 
-func (l *storyLeader) addTokens(tokens int, until Boot) {
+func (l *simulatedLeader) addTokens(tokens int, until Boot) {
 	l.grants = append(l.grants, tokenGrant{tokens, until})
 	slices.SortStableFunc(l.grants, func(a, b tokenGrant) int { return cmp.Compare(a.until, b.until) })
 }
 
 // permits reports whether an action would get a permit, and whether the leader answers at all.
-func (l *storyLeader) permits(now Boot) (permitted, answers bool) {
+func (l *simulatedLeader) permits(now Boot) (permitted, answers bool) {
 	l.grants = slices.DeleteFunc(l.grants, func(g tokenGrant) bool { return g.tokens <= 0 || now >= g.until })
 	answers = now < l.answersUntil
 	return answers && len(l.grants) > 0, answers
@@ -137,7 +137,7 @@ type scheduledResult struct {
 	act Act
 }
 
-func (p *storyPlayer) start() {
+func (p *replaySimulator) start() {
 	p.engine = NewEngine(p.options.Config)
 	if p.snapshot != nil || p.journal != nil {
 		if err := p.engine.Restore(p.now-p.offset, p.snapshot, p.journal); err != nil {
@@ -149,7 +149,7 @@ func (p *storyPlayer) start() {
 }
 
 // runUntil runs all engine steps and action results that are due before at.
-func (p *storyPlayer) runUntil(at Boot) {
+func (p *replaySimulator) runUntil(at Boot) {
 	for range 1 << 22 {
 		next := at
 		wake := p.engine.Wake()
@@ -181,10 +181,10 @@ func (p *storyPlayer) runUntil(at Boot) {
 }
 
 // step steps the engine and starts the permitted actions.
-func (p *storyPlayer) step(facts []Fact) {
+func (p *replaySimulator) step(facts []Fact) {
 	now := p.now - p.offset
 	shifted := slices.Clone(facts)
-	for _, f := range facts { // a story counts the lines of a copy for all patterns at once
+	for _, f := range facts { // a replay script names no output pattern, so repeat its count for each rule's pattern
 		for _, r := range p.rules {
 			if f.Var == OutputMatches && r.source.Output != "" {
 				shifted = append(shifted, Fact{Var: f.Var, Target: r.OutputTarget(f.Target), Value: f.Value, At: f.At, Cause: f.Cause})
@@ -213,14 +213,14 @@ func (p *storyPlayer) step(facts []Fact) {
 	p.flush()
 }
 
-func (p *storyPlayer) flush() {
+func (p *replaySimulator) flush() {
 	p.journal = append(p.journal, p.engine.TakeRecords()...)
 	for _, o := range p.engine.TakeOutcomes() {
 		p.printLine(o.Rule+" "+o.Target.String(), o.text())
 	}
 }
 
-func (p *storyPlayer) printLine(who, what string) {
+func (p *replaySimulator) printLine(who, what string) {
 	fmt.Fprintf(&p.out, "%10s  %s: %s\n", clockText(p.now), who, what)
 }
 
@@ -230,7 +230,7 @@ func clockText(at Boot) string {
 }
 
 // applyStoryLine applies a story line that affects the mesh or the agent, such as "freeze" or "reboot".
-func (p *storyPlayer) applyStoryLine(m Moment) error {
+func (p *replaySimulator) applyStoryLine(m Moment) error {
 	now := p.now - p.offset
 	switch m.Do {
 	case "freeze":
@@ -255,7 +255,7 @@ func (p *storyPlayer) applyStoryLine(m Moment) error {
 }
 
 // applyNumericStoryLine applies a story line that has a number or a duration as its argument.
-func (p *storyPlayer) applyNumericStoryLine(now Boot, m Moment) error {
+func (p *replaySimulator) applyNumericStoryLine(now Boot, m Moment) error {
 	n := len(m.Args)
 	d, err := intent.ParseDuration(m.Args[n-1])
 	switch m.Do {
@@ -285,7 +285,7 @@ func (p *storyPlayer) applyNumericStoryLine(now Boot, m Moment) error {
 }
 
 // restart simulates a restart of the agent, a crash without a final snapshot, or a reboot.
-func (p *storyPlayer) restart(how string) error {
+func (p *replaySimulator) restart(how string) error {
 	p.printLine("story", how)
 	if how == "restart-agent" {
 		s, err := p.engine.Snapshot()

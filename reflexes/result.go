@@ -14,7 +14,7 @@ const (
 	Failed    Result = iota // the action was tried and failed
 	Succeeded               // the action was performed
 	Lost                    // the result is unknown; the action is not repeated for the same trigger
-	NotDone                 // the action was blocked before it changed anything; it is refunded, and its effect is not judged
+	NotDone                 // blocked before it changed anything; counts against no rate limit, nor as ineffective
 	Denied                  // the leader gave no permit; the engine forgets that the action started
 )
 
@@ -67,7 +67,7 @@ func (fs *runningActions) remove(act ActID) *runningAction {
 	return f
 }
 
-// Done ends an action that was tried. If it failed, detail says why.
+// Done records the end of an action that was attempted. If ok is false, detail says why it failed.
 func (e *Engine) Done(now Boot, act ActID, ok bool, detail string) {
 	r := Failed
 	if ok {
@@ -76,8 +76,8 @@ func (e *Engine) Done(now Boot, act ActID, ok bool, detail string) {
 	e.End(now, act, r, detail)
 }
 
-// End ends an action with a result. Facts that the action caused carry its ID, both
-// before and after End.
+// End records the end of an action, with any Result. Facts that the action caused carry its ID, whether they arrive before
+// or after this call.
 func (e *Engine) End(now Boot, act ActID, r Result, detail string) {
 	now = e.advanceClock(now)
 	e.endAction(now, act, r, detail)
@@ -87,7 +87,7 @@ func (e *Engine) End(now Boot, act ActID, r Result, detail string) {
 func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 	f := e.running.remove(act)
 	if f == nil {
-		return // already ended, or from another run
+		return // the action has already ended, or belongs to another run of the agent
 	}
 
 	if r == Lost {
@@ -112,20 +112,20 @@ func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 
 	inst.lastAction, inst.lastFailed = now, r == Failed
 	inst.enterState(now, StateCooling)
-	if inst.actionLasts = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionLasts { // no improvement is expected from such an action
+	if inst.actionLasts = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionLasts { // a lease or a notification is not expected to end the condition
 		inst.tries = 0
 	}
 	if r == Failed && len(inst.rule.edgeCounters) > 0 && inst.pendingEdges == 0 {
-		inst.pendingEdges = 1 // the edge still needs its action
+		inst.pendingEdges = 1 // the action failed, so act on the triggering event again
 	}
 	if inst.pendingEdges > 0 {
-		e.machine.countNoEffect(now, inst)
+		e.machine.countIneffectiveAction(now, inst)
 	}
 	e.agenda.queueEvaluation(inst)
 }
 
-// refundAction refunds an action that was not performed. Its rule retries at the pace of the
-// target's back-off.
+// refundAction removes an action that was not performed from the rate limits. Its rule retries at the pace of the target's
+// back-off.
 func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail string) {
 	rec := &f.intent
 	if rec.Class != ClassTell && !rec.Leased && !rec.Revives {
@@ -137,7 +137,7 @@ func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail strin
 		inst.shared.spent.refund(rec.At)
 		inst.enterState(now, StateFiring)
 		inst.effectChecked, inst.onTrial = true, f.before.onTrial
-		if r == Denied { // the rule fires again at once, and Permit emits the reason
+		if r == Denied { // the rule fires again at once, and Engine.Permit then reports the denial
 			b := f.before
 			inst.pendingEdges, inst.refusalCount, inst.refusal = max(inst.pendingEdges, b.edges), b.times, cmp.Or(b.refused, ReasonAsking)
 			f.target.streak, f.target.nextAllowed, f.target.lastAction = b.streak, b.ready, b.acted
@@ -157,9 +157,9 @@ func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail strin
 	e.outbox.emitResult(f, o)
 }
 
-// endLostActions ends the actions that an earlier run of the agent left open. It runs after the
-// rules are set, because the outcomes need their stages.
-func (e *Engine) endLostActions(now Boot) {
+// endInterruptedActions ends the actions that an earlier run of the agent left without a result. It must run after the rules are
+// set, because each outcome carries its rule's staging ID.
+func (e *Engine) endInterruptedActions(now Boot) {
 	if e.restored == nil {
 		return
 	}

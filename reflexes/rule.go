@@ -26,23 +26,23 @@ type Rule struct {
 
 	when, clear  *expr.Condition
 	pattern      string  // matches target names; a copy matches by its own name or its app's
-	reads        []VarID // variables of both conditions, sorted
+	reads        []VarID // the variables that the "when" and "clear" conditions read, sorted
 	edgeCounters []VarID // counters whose increments trigger the rule; empty for a level-triggered rule
 	holdFor      time.Duration
 	clearFor     time.Duration
 	maxAge       time.Duration
 	cooldown     time.Duration
-	limit        Limit // no limit if N is 0
-	class        Class // the highest class of the rule's steps
+	limit        Limit // rate limit of the rule's actions on one host; no limit if its N is 0
+	class        Class // the class of the rule's most far-reaching step
 	source       intent.Reflex
-	stage        Staging // not part of Hash
+	stage        Staging // state of the rule's staged rollout; changing it does not change Hash
 }
 
 // Revives reports whether the step restarts a copy that has exited. Such a restart
 // disrupts nothing, and does nothing if the copy already runs again.
 func (r *Rung) Revives() bool { return r.restartsExitedCopy }
 
-// Class returns the highest class of the rule's steps.
+// Class returns the class of the rule's most far-reaching step.
 func (r *Rule) Class() Class { return r.class }
 
 // Reads returns the variables that the rule reads. The caller must not modify the slice.
@@ -51,8 +51,8 @@ func (r *Rule) Reads() []VarID { return r.reads }
 // Source returns the reflex as it was declared.
 func (r *Rule) Source() intent.Reflex { return r.source }
 
-// Limit returns how often the rule may act on one host; N is 0 if only the
-// back-off of targets bounds it.
+// Limit returns how often the rule may act on one host. If its N is 0, the rule has no rate limit, and only the back-off of
+// its targets slows it.
 func (r *Rule) Limit() Limit { return r.limit }
 
 // Compiler compiles reflexes to rules. It is immutable and expensive to create.
@@ -73,8 +73,8 @@ func NewCompiler() (*Compiler, error) {
 	return &Compiler{vars: vars}, nil
 }
 
-// varOf returns the variable with the given index in the compiler's list.
-func varOf(index int) VarID { return VarID(index + 1) }
+// varIDAtIndex returns the variable with the given index in the compiler's list.
+func varIDAtIndex(index int) VarID { return VarID(index + 1) }
 
 // Compile compiles a valid reflex to a rule, which is bound to app unless that is empty. It returns all problems of
 // the reflex as an *intent.ValidationError, with paths relative to the reflex.
@@ -133,7 +133,7 @@ func (b *ruleBuilder) compileCondition(vars *expr.Vars, path, src string) *expr.
 		return nil
 	}
 	for _, i := range c.Reads() {
-		if id := varOf(i); !slices.Contains(b.rule.reads, id) {
+		if id := varIDAtIndex(i); !slices.Contains(b.rule.reads, id) {
 			b.rule.reads = append(b.rule.reads, id)
 		}
 	}
@@ -198,7 +198,7 @@ func (r *Rule) About(t Target) bool { return r.selects(t) }
 
 // Only returns the single target that the rule names, or false if the rule has a pattern.
 func (r *Rule) Only() (Target, bool) {
-	whole := r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") // all copies of an app
+	whole := r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") // a pattern without "/" names an app, and so selects all its copies
 	return Target{r.Scope, r.pattern}, !whole && !strings.Contains(r.pattern, "*")
 }
 
@@ -238,7 +238,7 @@ func (b *ruleBuilder) findTriggerCounters() {
 		return
 	}
 	for _, i := range r.when.Reads() {
-		v, id := varOf(i).Info(), varOf(i)
+		v, id := varIDAtIndex(i).Info(), varIDAtIndex(i)
 		if v.With != 0 {
 			id = v.With
 		}
@@ -258,7 +258,7 @@ func (b *ruleBuilder) findTriggerCounters() {
 
 	if r.clear != nil {
 		for _, i := range r.clear.Reads() {
-			if v := varOf(i).Info(); v.Edge || v.With != 0 {
+			if v := varIDAtIndex(i).Info(); v.Edge || v.With != 0 {
 				b.fail("clear", "%s is an instant, and cannot show that an incident is over", v.Name)
 			}
 		}
@@ -290,14 +290,14 @@ func (b *ruleBuilder) resolveSteps() {
 			step.op.class, step.op.durable = ClassB, true
 			if step.unit != "" {
 				if err := hostconfig.CheckUnits([]string{unit}); err != nil {
-					b.fail(r.actPath(step)+".target", "%v", err)
+					b.fail(r.fieldPathOfStep(step)+".target", "%v", err)
 				}
 			} else if strings.Contains(unit, "*") {
-				b.fail(r.actPath(step), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", step.Do.Op)
+				b.fail(r.fieldPathOfStep(step), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", step.Do.Op)
 			}
 		}
 		if step.Do.Op == "run" && step.Do.Args["user"] != "" {
-			step.op.class = ClassB // a privileged user may reboot the host
+			step.op.class = ClassB // the named user may be privileged, and so able to reboot the host
 		}
 		r.class = max(r.class, step.op.class)
 		b.checkMeshWideAction(step)
@@ -305,7 +305,7 @@ func (b *ruleBuilder) resolveSteps() {
 		if !step.op.onApp || step.unit != "" {
 			continue
 		}
-		path := r.actPath(step) + ".target"
+		path := r.fieldPathOfStep(step) + ".target"
 		step.app = step.Do.Target
 		own := r.Scope == ScopeCopy || r.Scope == ScopeApp || r.Scope == ScopeUnit
 		switch {
@@ -325,7 +325,7 @@ func (b *ruleBuilder) resolveSteps() {
 
 // checkMeshWideAction checks that a mesh-wide action fits the rule's scope and condition.
 func (b *ruleBuilder) checkMeshWideAction(step *Rung) {
-	r, path := b.rule, b.rule.actPath(step)+".op"
+	r, path := b.rule, b.rule.fieldPathOfStep(step)+".op"
 	if step.op.leased && len(r.edgeCounters) > 0 {
 		b.fail(path, "%s lasts until the incident ends, and %s is an instant; write a condition that holds for as long", step.Do.Op, r.edgeCounters[0])
 	}

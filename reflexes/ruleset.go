@@ -12,9 +12,9 @@ type ruleSet struct {
 type ruleState struct {
 	rule           *Rule
 	spent          rateWindow
-	wantedAt       Boot // when an instance last wanted a disruptive action; unset if never
+	wantedAt       Boot // when the rule last wanted a disruptive action on any target; unset if never
 	wantedSince    Boot // since when the rule has wanted a disruptive action, ignoring breaks under a minute
-	announcedAt    Boot // when the wish to act was last announced to other hosts; unset if never
+	announcedAt    Boot // when other hosts were last told that the rule wants to act; unset if never
 	loadedAt       Boot // when this engine got the rule
 	turn           turnState
 	gone           bool
@@ -27,8 +27,8 @@ type instanceKey struct {
 	target Target
 }
 
-// stageOf returns the stage ID of the named rule.
-func (rs *ruleSet) stageOf(rule string) uint64 {
+// stagingIDOfRule returns the Staging.ID of the named rule, or 0 if the rule is not being rolled out in stages.
+func (rs *ruleSet) stagingIDOfRule(rule string) uint64 {
 	for _, s := range rs.list {
 		if s.stage.ID != 0 && s.rule.Name == rule {
 			return s.stage.ID
@@ -37,9 +37,9 @@ func (rs *ruleSet) stageOf(rule string) uint64 {
 	return 0
 }
 
-// stageOfRecord returns the stage ID of the rule that made a record, or 0 if that version is
-// gone or not staged.
-func (rs *ruleSet) stageOfRecord(r *Record) uint64 {
+// stagingIDOfRecord returns the Staging.ID of the rule version that made a journal record, or 0 if that version is gone or not
+// being rolled out in stages.
+func (rs *ruleSet) stagingIDOfRecord(r *Record) uint64 {
 	i := slices.IndexFunc(rs.list, func(s *ruleState) bool { return s.rule.Name == r.Rule && s.rule.Hash == r.Hash })
 	if i < 0 {
 		return 0

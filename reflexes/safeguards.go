@@ -19,15 +19,15 @@ type safeguards struct {
 
 // pendingRequests flags the requests that the engine's caller has yet to send for pending actions.
 type pendingRequests struct {
-	announce bool // see Engine.AnnounceDue
-	lease    bool // see Engine.Unleased
+	announce bool // tell the other hosts which rules want to act; see Engine.AnnounceDue
+	lease    bool // request the lease that an action is waiting for; see Engine.Unleased
 }
 
 // checkLocalLimits checks an action against this host's own limits. It returns the reason of a
 // refusal and the time to retry.
 func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
 	step := inst.currentStep()
-	if r := sg.journal.checkCause(inst, inst.cause(now)); r != ReasonNone {
+	if r := sg.journal.checkCauseMayTriggerRule(inst, inst.cause(now)); r != ReasonNone {
 		return r, now + settleTime
 	}
 	if r, until := sg.mutes.find(now, inst, ts.target); r != ReasonNone {
@@ -58,8 +58,8 @@ func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetS
 	return ReasonNone, 0
 }
 
-// checkMesh checks an action against the safeguards of the mesh.
-func (sg *safeguards) checkMesh(now Boot, inst *ruleInstance, a Authority) Reason {
+// checkMeshSafeguards checks an action against the safeguards of the mesh.
+func (sg *safeguards) checkMeshSafeguards(now Boot, inst *ruleInstance, a Authority) Reason {
 	step := inst.currentStep()
 	if step.op.class == ClassTell {
 		return ReasonNone
@@ -71,16 +71,17 @@ func (sg *safeguards) checkMesh(now Boot, inst *ruleInstance, a Authority) Reaso
 	case step.restartsExitedCopy:
 		return ReasonNone // restarting an exited copy disturbs nothing
 	case step.op.leased:
-		return sg.checkMeshWide(now, inst, a)
+		return sg.checkMeshWidePreconditions(now, inst, a)
 	}
 
-	// A dry run reports what would block it, but keeps no other host waiting.
+	// A rule in observe mode reports what would block its action. It does not announce the action, so no other host waits
+	// for it.
 	turn := &inst.shared.turn
 	if !inst.rule.Observe && !a.Needless {
 		sg.noteDisruptiveActionWanted(now, inst.shared)
 	}
 	turn.applyOtherHostsPhases(inst, a)
-	if why := turn.checkCommonCause(inst, a.Others); why != ReasonNone && !a.Needless {
+	if why := turn.refuseIfFailedElsewhere(inst, a.Others); why != ReasonNone && !a.Needless {
 		return why
 	}
 
@@ -88,7 +89,7 @@ func (sg *safeguards) checkMesh(now Boot, inst *ruleInstance, a Authority) Reaso
 		return ReasonDisruption
 	}
 	if step.op.class == ClassB {
-		if why := sg.checkMeshWide(now, inst, a); why != ReasonNone {
+		if why := sg.checkMeshWidePreconditions(now, inst, a); why != ReasonNone {
 			return why
 		}
 	}
@@ -105,9 +106,10 @@ func (sg *safeguards) checkMesh(now Boot, inst *ruleInstance, a Authority) Reaso
 	return ReasonNone
 }
 
-// checkMeshWide checks that the host trusts its own view, that the failure gate is open, and that the action has its
-// permit or lease. A local repair needs none of these: it must work on a host that is cut off.
-func (sg *safeguards) checkMeshWide(now Boot, inst *ruleInstance, a Authority) Reason {
+// checkMeshWidePreconditions checks the extra conditions of a mesh-wide action: the host was not paused recently, the failure gate is
+// open, and the action has the leader's permit or its lease. A local repair needs none of these, because it must work on a
+// host that is cut off.
+func (sg *safeguards) checkMeshWidePreconditions(now Boot, inst *ruleInstance, a Authority) Reason {
 	switch {
 	case a.Repair:
 		return ReasonNone
@@ -122,20 +124,21 @@ func (sg *safeguards) checkMeshWide(now Boot, inst *ruleInstance, a Authority) R
 	case inst.currentStep().op.leased:
 		return sg.checkLease(a)
 	case now < inst.shared.wantedSince+announcementWait:
-		return ReasonNone // checkMesh first waits for other hosts; a leader may answer by then
+		return ReasonNone // check the permit after the wait for other hosts; a leader may answer by then
 	}
 	return checkPermit(a)
 }
 
-// needsOnlyLease reports whether the action needs a lease and its rule reads nothing about other hosts. Such an action
-// skips self-doubt and the failure gate: they guard against a wrong view of other hosts, and the lease proves that the
-// address is free.
+// needsOnlyLease reports whether the action needs a lease, and its rule reads nothing about other hosts. Such an action is
+// blocked neither after a pause of this host nor by the failure gate. Both guard against a wrong view of other hosts,
+// whereas the lease already proves that the claimed address is free.
 func (inst *ruleInstance) needsOnlyLease() bool {
 	return inst.currentStep().op.leased && !slices.ContainsFunc(inst.rule.reads, isAboutOtherHosts)
 }
 
-// checkLease checks that this host holds the lease that an action needs. The lease also counts as a fresh permit. This
-// check comes last, so that no lease is requested in vain.
+// checkLease checks that this host holds the lease that an action needs, and otherwise has the caller request it. The lease
+// takes the place of the leader's permit. This check comes last, so that no lease is requested for an action that is blocked
+// anyway.
 func (sg *safeguards) checkLease(a Authority) Reason {
 	switch {
 	case a.Leased:
@@ -170,8 +173,8 @@ func (sg *safeguards) noteDisruptiveActionWanted(now Boot, s *ruleState) {
 	}
 }
 
-// charge counts an action against the rule's limit, the host's limit and the target's back-off.
-func (sg *safeguards) charge(now Boot, s *ruleState, ts *targetState, step *Rung) {
+// countActionAgainstLimits counts an action against the rule's limit, the host's limit and the target's back-off.
+func (sg *safeguards) countActionAgainstLimits(now Boot, s *ruleState, ts *targetState, step *Rung) {
 	if s != nil && s.rule.limit.N > 0 {
 		s.spent.spend(s.rule.limit, now)
 	}

@@ -21,10 +21,10 @@ type snapshot struct {
 	Rules     []ruleSnapshot     `json:"rules,omitempty"`
 	Targets   []targetSnapshot   `json:"targets,omitempty"`
 	Instances []instanceSnapshot `json:"instances,omitempty"`
-	Loans     json.RawMessage    `json:"loans,omitempty"` // written by the first release; not used
+	Loans     json.RawMessage    `json:"loans,omitempty"` // unused; only snapshots written by the first release have it
 	Mutes     []muteSnapshot     `json:"mutes,omitempty"`
 	History   []Record           `json:"history,omitempty"`
-	Flights   []Record           `json:"flights,omitempty"` // intent records of the actions that are under way, with their facts
+	Flights   []Record           `json:"flights,omitempty"` // the journal's start records of the actions that are under way, with their facts
 }
 
 type ruleSnapshot struct {
@@ -87,7 +87,7 @@ func (e *Engine) Snapshot() ([]byte, error) {
 	}
 
 	for k, inst := range e.rules.instances {
-		escalating := inst.tries > 0 || inst.step > 0 || !inst.effectChecked // such progress through the steps continues if the fault returns soon
+		escalating := inst.tries > 0 || inst.step > 0 || !inst.effectChecked // save the escalation's progress, which resumes if the fault returns soon
 		if inst.state != StateInactive || escalating && !e.machine.isStable(e.now, inst) {
 			s.Instances = append(s.Instances, instanceSnapshot{
 				Rule: k.rule, Hash: inst.rule.Hash, Target: k.target, State: inst.state, Held: inst.heldFor, Begun: inst.incidentStart, Level: inst.step,
@@ -121,21 +121,20 @@ func (s *snapshot) sortLists() {
 type restoredState struct {
 	sameBoot  bool
 	at        Boot
-	rules     map[string]*ruleSnapshot // by name and hash
+	rules     map[string]*ruleSnapshot // saved rate limit usage, keyed by the rule's name and hash
 	instances map[instanceKey]instanceSnapshot
-	lost      []ActID // actions without a result, until Finished is emitted
+	lost      []ActID // actions that the earlier run left without a result, and that are yet to be reported
 }
 
 // Restore loads the state of an earlier run into a new engine, before SetRules. data is
 // the last snapshot, or nil. The journal is oldest first, and may overlap the snapshot.
 //
-// In the same boot, limits, back-offs, pending conditions and incidents continue. An
-// action without a result counts as Lost and is never repeated. After a reboot, earlier
-// actions count against the limits as if taken now, loans are lost, mutes keep their
-// remaining time, and nothing is pending.
+// In the same boot, rate limits, back-offs, pending conditions and incidents carry over. An action without a result is
+// reported as lost and is never repeated. After a reboot, earlier actions count against the limits as if taken now, mutes
+// keep their remaining time, and all conditions start afresh.
 //
-// If the snapshot is unreadable, Restore returns an error. The engine still works, but
-// the rules of the first SetRules start with their limits used up.
+// If the snapshot is unreadable, Restore returns an error. The engine still works, but the rules passed to the first call of
+// SetRules start with their rate limits exhausted.
 func (e *Engine) Restore(now Boot, data []byte, journal []Record) error {
 	boot := e.config.Boot
 	e.now = max(e.now, now)
@@ -203,8 +202,8 @@ func (e *Engine) restoreSameBootState(now Boot, s snapshot) {
 	}
 }
 
-// replayJournal charges the actions that are newer than the snapshot. It then finds the
-// results of those, and of the actions that were under way in the snapshot.
+// replayJournal counts the journalled actions that are newer than the snapshot against the limits. It then looks up the
+// results of those actions, and of the ones that were under way when the snapshot was taken.
 func (e *Engine) replayJournal(now Boot, known ActID, journal, begun []Record) {
 	results, notDone := map[ActID]Record{}, map[ActID]bool{}
 	for _, r := range journal {
@@ -271,8 +270,8 @@ func (e *Engine) chargeJournalledAction(now Boot, boot string, r Record) {
 	}
 }
 
-// restoreAction saves an action and its result for the instance that will be restored. An action with an unknown result
-// is not repeated for the same trigger.
+// restoreAction merges a journalled action and its result into the saved state of its rule instance. An action with an
+// unknown result is not repeated for the same trigger.
 func (e *Engine) restoreAction(r, result Record) {
 	k := instanceKey{r.Rule, r.Target}
 	inst, known := e.restored.instances[k]
@@ -331,7 +330,7 @@ func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
 	case StatePending:
 		inst.heldFor = min(inst.heldFor, inst.rule.holdFor)
 	case StateActing:
-		inst.state = StateCooling // the snapshot lacks the action, so it is damaged
+		inst.state = StateCooling // only a damaged snapshot has this state without the running action
 	}
 	if inst.state == StateCooling && inst.currentStep().needsExclusiveTarget() {
 		inst.actionTarget.lastAction = max(inst.actionTarget.lastAction, inst.lastAction)

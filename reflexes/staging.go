@@ -8,14 +8,15 @@ type Staging struct {
 	// Why is the reason that the rule is not in force on this host, or empty if it is. While
 	// it is set, mesh-wide actions are dry runs.
 	Why string
-	// Whole makes actions of every class dry runs, because another version is in force instead.
+	// Whole makes all of the rule's actions dry runs, not only the mesh-wide ones, because another version of the rule is in
+	// force on this host.
 	Whole bool
 }
 
 // Version names a staged version of a rule.
 type Version struct {
 	Rule  string
-	Stage uint64 // Staging.ID
+	Stage uint64 // identifies the staged rollout of this version (Staging.ID)
 }
 
 // Staged returns a copy of the rule with the given staging.
@@ -35,8 +36,8 @@ func (r *Rule) Named(name string) *Rule {
 // Staging returns the stage that the rule is in.
 func (r *Rule) Staging() Staging { return r.stage }
 
-// updateRuleStaging updates the staging of an otherwise unchanged rule. Dry runs do not count, so a rule that comes
-// into force starts with its full limit.
+// updateRuleStaging updates the rollout state of an otherwise unchanged rule. If the rule comes into force, its instances
+// and its rate limit are reset, so that earlier dry runs do not count.
 func (e *Engine) updateRuleStaging(now Boot, s *ruleState, next Staging) {
 	cameIntoForce := s.stage.Why != "" && next.Why == ""
 	if s.stage != next {
@@ -58,8 +59,8 @@ func (e *Engine) updateRuleStaging(now Boot, s *ruleState, next Staging) {
 	}
 }
 
-// stagedReason returns why the rule's staged rollout makes the current step a dry run, or "" if it does not.
-func (inst *ruleInstance) stagedReason() string {
+// reasonNotYetInForce returns why the rule's staged rollout makes the current step a dry run, or "" if it does not.
+func (inst *ruleInstance) reasonNotYetInForce() string {
 	s := inst.shared.stage
 	if s.Why != "" && (s.Whole || inst.currentStep().op.class == ClassB) {
 		return s.Why
@@ -68,4 +69,6 @@ func (inst *ruleInstance) stagedReason() string {
 }
 
 // isDryRun reports whether the current step is only reported, not performed.
-func (inst *ruleInstance) isDryRun() bool { return inst.rule.Observe || inst.stagedReason() != "" }
+func (inst *ruleInstance) isDryRun() bool {
+	return inst.rule.Observe || inst.reasonNotYetInForce() != ""
+}

@@ -20,7 +20,8 @@ func (e *Engine) addTarget(now Boot, t Target) {
 	}
 }
 
-// reportTooManyTargets emits that a rule skips a target because there are too many targets, at most once per offRepeatInterval.
+// reportTooManyTargets emits an outcome saying that a rule ignores t because the engine tracks too many targets. It does so
+// at most once per offRepeatInterval.
 func (e *Engine) reportTooManyTargets(now Boot, t Target) {
 	if timeSince(now, e.fullReportedAt) < offRepeatInterval {
 		return
@@ -54,7 +55,7 @@ func (e *Engine) forget(t Target) {
 	}
 	for id := range varTable {
 		k := cellKey{VarID(id), t}
-		if c := e.cells[k]; c != nil && len(c.readers) == 0 { // copies read the cells of their app
+		if c := e.cells[k]; c != nil && len(c.readers) == 0 { // keep a cell that is still read: rules for copies also read their app's variables
 			delete(e.cells, k)
 		} else if c != nil {
 			c.value = Value{}
@@ -65,10 +66,10 @@ func (e *Engine) forget(t Target) {
 	}
 }
 
-// forgetIfUnknown forgets a target whose variables are all unknown, such as a removed link. It keeps a target that a
+// forgetTargetIfNoValues forgets a target whose variables are all unknown, such as a removed link. It keeps a target that a
 // rule names, so that the rule can report the missing variable. It also keeps a target with an incident or a back-off,
 // because the target may still exist while its sense has failed.
-func (e *Engine) forgetIfUnknown(t Target) {
+func (e *Engine) forgetTargetIfNoValues(t Target) {
 	if t == Host() || !e.targets.known[t] || e.cells.hasKnownValue(t) {
 		return
 	}
@@ -85,8 +86,8 @@ func (e *Engine) forgetIfUnknown(t Target) {
 	e.forget(t)
 }
 
-// forgetUnknownTargets forgets the targets without known values that forgetIfUnknown kept, except those with an action under way.
-// It reports whether it forgot any.
+// forgetUnknownTargets frees memory by dropping all targets that have no known value, except those with an action under way.
+// It reports whether it dropped any.
 func (e *Engine) forgetUnknownTargets() bool {
 	if !e.hasUnknownTargets {
 		return false

@@ -22,7 +22,7 @@ const (
 	TroubleGaveUp      TroubleState = "gave-up"      // the rule's actions brought no improvement
 	TroubleCommonCause TroubleState = "common-cause" // the rule has stopped, because its action has not helped on another host
 	TroubleBlocked     TroubleState = "blocked"      // the rule has long been prevented from acting
-	TroubleEmitted     TroubleState = "emitted"      // the rule has reached an emit with a severity, and has not cleared
+	TroubleEmitted     TroubleState = "emitted"      // the rule has reached an emit action with a severity, and the incident goes on
 	TroubleBlind       TroubleState = "blind"        // a variable of the rule's condition is unknown
 	TroubleUnable      TroubleState = "unable"       // this host lacks the rule's target, or may not take its action
 )
@@ -33,7 +33,8 @@ func (s TroubleState) Compare(other TroubleState) int {
 	return slices.Index(rising, other) - slices.Index(rising, s)
 }
 
-// Trouble is a rule that needs an operator's attention, for one target. Its texts contain no changing numbers.
+// Trouble describes a rule that needs an operator's attention, for one target. Its texts contain no numbers that change
+// while the trouble lasts.
 type Trouble struct {
 	Rule   string
 	Target Target
@@ -45,8 +46,8 @@ type Trouble struct {
 	Severity intent.Severity
 }
 
-// Troubles returns the rules that need an operator's attention, sorted by name and then with the most urgent target
-// first. again reports whether the result can change through time alone.
+// Troubles returns the rules that need an operator's attention, sorted by name and then with the most urgent target first.
+// The second result is true if the list can change without new facts, so that the caller should ask again later.
 func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
 	now = max(now, e.now)
 	for _, inst := range e.rules.instances {
@@ -76,7 +77,8 @@ func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
 	return list, again
 }
 
-// targetsComeFromSenses reports whether a sense has to find the targets of a scope. The mesh places the others.
+// targetsComeFromSenses reports whether the targets of a scope, such as links or disks, have to be discovered on the host by
+// a sense. The other targets are known from the mesh.
 func targetsComeFromSenses(s Scope) bool {
 	return s == ScopeLink || s == ScopeDisk || s == ScopeUnit || s == ScopeSense
 }
@@ -111,11 +113,12 @@ func (e *Engine) troubleOf(now Boot, inst *ruleInstance) (t Trouble, found bool)
 	if inst.missingVar != 0 {
 		t.Why = inst.missingVar.String() + " is not known"
 	}
-	return t, e.hasLongMissingVariable(now, inst)
+	return t, e.isVariableMissingTooLong(now, inst)
 }
 
-// stepsReached returns the steps whose notifications count for the current incident. A step that waits only for the
-// rule's own cooldown or limit counts too: those only limit the rate of events, and the incident is real.
+// stepsReached returns the steps that the current incident has reached, whose emit actions decide its severity. A step that
+// waits only for the rule's own cooldown or rate limit counts as reached, because those delay its event but do not make the
+// incident less real.
 func (inst *ruleInstance) stepsReached() []Rung {
 	paced := inst.refusal == ReasonCooldown || inst.refusal == ReasonLimit
 	if inst.wantsToAct() && inst.tries == 0 && !paced && (len(inst.rule.edgeCounters) == 0 || inst.lastAction < inst.incidentStart) {
@@ -135,13 +138,14 @@ func mostUrgentEmit(steps []Rung) (name string, severity intent.Severity) {
 	return name, severity
 }
 
-// hasLongMissingVariable reports whether a condition has long lacked a variable that the rule's author expects.
-func (e *Engine) hasLongMissingVariable(now Boot, inst *ruleInstance) bool {
+// isVariableMissingTooLong reports whether the condition has been unknown for a long time, because a variable is missing that
+// the target should have.
+func (e *Engine) isVariableMissingTooLong(now Boot, inst *ruleInstance) bool {
 	if len(inst.rule.edgeCounters) > 0 || inst.unknownSince == unset || now-inst.unknownSince < unknownVarTroubleAfter {
 		return false
 	}
-	if inst.missingVar != 0 && (isHiddenUnderPressure(inst.missingVar) || isAboutOtherHosts(inst.missingVar)) {
-		return false // the guard hides the value on purpose
+	if inst.missingVar != 0 && (isUnreliableUnderHostLoad(inst.missingVar) || isAboutOtherHosts(inst.missingVar)) {
+		return false // selfDoubtGuard may be hiding this variable on purpose
 	}
 	switch _, named := inst.rule.Only(); inst.target.Scope {
 	case ScopeHost, ScopeApp:
@@ -149,14 +153,14 @@ func (e *Engine) hasLongMissingVariable(now Boot, inst *ruleInstance) bool {
 	case ScopeCopy:
 		return e.cells.isRunning(inst.target)
 	case ScopePeer:
-		return false // a failed host has no vitals
+		return false // it is normal for a failed host to report no values
 	default:
-		return named // a pattern also selects targets that lack the variable
+		return named // a wildcard scope also selects targets that never have the variable
 	}
 }
 
-// noteBlocked records why an instance may not act. A reason that is part of normal operation ends the blocked period
-// instead.
+// noteBlocked records why, and since when, an instance may not act. A routine reason, such as a cooldown or a mute, clears
+// that record instead.
 func (inst *ruleInstance) noteBlocked(now Boot, why Reason) {
 	switch why {
 	case ReasonAsking, ReasonListening:

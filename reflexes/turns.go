@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A rule that holds on many hosts takes turns. One host acts first. If its action helps, the others
-// follow in growing batches. If it does not help, they stop and report a common cause. Each host
-// announces its Phase, and decides alone from the phases that it hears. DESIGN.md has the reasons.
+// When a rule's condition holds on many hosts, they take turns to act. One host acts first. If its action helps, the others
+// follow in growing batches. If it does not help, they stop and report a common cause. Each host gossips its Phase, and
+// decides by itself from the phases of the others. DESIGN.md has the reasons.
 const (
 	// minHostsForTurns is the number of hosts on which a rule must hold before they take turns.
 	minHostsForTurns = 3
@@ -30,22 +30,22 @@ type Phase uint8
 // The phases.
 const (
 	PhaseIdle     Phase = iota // the host does not want to act
-	PhaseWaiting               // the host would act if it had the turn
-	PhaseRetrying              // like PhaseWaiting, but the host acted once before it heard of the others
+	PhaseWaiting               // the host wants to act, and waits for its turn
+	PhaseRetrying              // the host waits for its turn, but has acted once before it heard of other hosts
 	PhaseTrying                // the host has acted, and the effect is not known yet
 	PhaseHelped                // the host's action has helped
 	PhaseFailed                // the host's action has not helped
-	PhaseLost                  // never announced: this host awaited the other's result, and cannot reach it now
+	PhaseLost                  // set locally, never gossiped: the host became unreachable while its result was awaited
 )
 
 // HostPhase is the phase of a rule on another host.
 type HostPhase struct {
 	Host   string
 	Phase  Phase
-	Before bool // the host comes before this one, in an order that all hosts share
+	Before bool // that host precedes the local one in the turn order that all hosts share
 }
 
-// Announcement is a phase that this host has to gossip now.
+// Announcement is this host's progress with one rule, which it has to gossip to the other hosts now.
 type Announcement struct {
 	Version
 	Phase Phase
@@ -55,15 +55,16 @@ type Announcement struct {
 
 // turnState is this host's state for one rule while hosts take turns to act on that rule.
 type turnState struct {
-	joined  bool     // the rule has held on many hosts, so this host needs a turn until it no longer wants to act
-	granted bool     // this host has the turn
-	held    bool     // the last decision was to wait or to stop
-	awaited []string // the other hosts that may have acted without success when last heard
+	joined  bool     // the rule has held on many hosts, so this host must take turns while it wants to act
+	granted bool     // it is this host's turn to act
+	held    bool     // at the last check, this host had to wait for its turn or stop for a common cause
+	awaited []string // other hosts that have acted or are about to, and have not reported success
 
-	queuedSince, queuedAt Boot // the first and last time that an action lacked only the turn; unset if never
+	queuedSince, queuedAt Boot // first and latest time that an action waited only for its turn; queuedAt starts unset
 	provenUntil           Boot
 
-	// These flags summarize the rule's instances, as of the last call of Engine.Announcements.
+	// As of the last call of Engine.Announcements, some instance of the rule has tried an action that has not helped yet
+	// (onTrial), has found that it does not help (failed), or wants to act (wanted).
 	onTrial, failed, wanted bool
 
 	announced   Phase
@@ -84,8 +85,8 @@ func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
 		involved += boolToInt(other.Phase != PhaseIdle && other.Phase != PhaseHelped)
 	}
 
-	// While a turn is free, a host ahead in the queue is about to take it. That host's action may cut it off before it
-	// can announce the action.
+	// If another host may start acting now, also await the hosts ahead in the queue. One of them is about to act, and its
+	// action may cut it off before it can announce that.
 	free := trying < maxHostsActingAtOnce(helped)
 	t.awaited = t.awaited[:0]
 	for _, other := range a.Others {
@@ -95,13 +96,14 @@ func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
 		}
 	}
 
-	// The previous agent did not store why it waited, so a new agent assumes that it waited for its turn.
+	// The saved state does not say why an action was waiting, so after a restart the agent assumes that it was waiting for
+	// its turn.
 	t.joined = t.joined || max(involved, a.SameRule) >= minHostsForTurns || inst.resumed && involved > 1
 }
 
-// checkCommonCause refuses an action that has not helped on another host. The host that has the turn continues through
-// its steps, so that it reaches a later step that helps or alerts an operator.
-func (t *turnState) checkCommonCause(inst *ruleInstance, others []HostPhase) Reason {
+// refuseIfFailedElsewhere refuses an action that has already failed to help on another host. The host whose turn it is may go on
+// escalating, so that it reaches a later step that helps or alerts an operator.
+func (t *turnState) refuseIfFailedElsewhere(inst *ruleInstance, others []HostPhase) Reason {
 	if !t.joined || t.granted && inst.onTrial {
 		return ReasonNone
 	}
@@ -197,7 +199,8 @@ func (t *turnState) phase(now Boot) Phase {
 	return PhaseIdle
 }
 
-// shouldAnnounce reports whether to announce a phase now. Idle is repeated only twice, in case a packet is lost.
+// shouldAnnounce reports whether to gossip the phase now: when it has changed, and then every PhaseRepeat. PhaseIdle is
+// repeated only twice, to make up for lost packets.
 func (t *turnState) shouldAnnounce(now Boot, phase Phase) bool {
 	switch {
 	case phase != t.announced:
@@ -211,8 +214,8 @@ func (t *turnState) shouldAnnounce(now Boot, phase Phase) bool {
 	return true
 }
 
-// Announcements judges the effect of recent actions, and returns the phases to gossip. Call it soon
-// after a firing or a result, and each second while again is true.
+// Announcements judges the effect of recent actions, and returns the phases to gossip. Call it soon after a rule fires or an
+// action ends, and then each second for as long as its second result is true.
 func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
 	now = e.advanceClock(now)
 	for _, s := range e.rules.list {
@@ -223,7 +226,7 @@ func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
 		e.machine.endActionTrialIfHelped(now, inst)
 		t.wanted = t.wanted || inst.wantsToAct()
 		if muted, _ := e.safeguards.mutes.find(now, inst, inst.target); inst.onTrial && muted != ReasonMuted {
-			t.onTrial, t.failed = true, t.failed || inst.actionTrialFailed(now)
+			t.onTrial, t.failed = true, t.failed || inst.actionFailedToHelp(now)
 		}
 	}
 
@@ -245,8 +248,8 @@ func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
 	return due, again
 }
 
-// endActionTrialIfHelped records that an instance's last action has helped, if it has. The host may then act without a turn
-// for a while.
+// endActionTrialIfHelped checks whether the instance's last action has helped. If so, this host may act on the rule without
+// waiting for its turn, for the time turnExemption.
 func (m *stateMachine) endActionTrialIfHelped(now Boot, inst *ruleInstance) {
 	if inst.onTrial && inst.state != StateActing && m.actionHelped(now, inst) {
 		inst.onTrial, inst.shared.turn.provenUntil = false, now+turnExemption
@@ -256,19 +259,21 @@ func (m *stateMachine) endActionTrialIfHelped(now Boot, inst *ruleInstance) {
 func (m *stateMachine) actionHelped(now Boot, inst *ruleInstance) bool {
 	switch {
 	case inst.rule.firesOnEachEvent():
-		// No action can stop the events, so the action counts as helpful if it has left its target healthy.
+		// The rule reacts to outside events, which no action can stop. So an action counts as helpful if it has left its
+		// target healthy.
 		return !inst.lastFailed && now >= inst.lastAction+settleTime && inst.actionTarget.healthyFor(now, settleTime)
 	case inst.currentStep().Do.Op == "stop" && inst.actionTarget.target == inst.target:
-		// A stopped target is never healthy, and its variables are unknown.
+		// A stopped target is never healthy, and its variables are unknown. So a stop has helped if it succeeded and the
+		// condition is no longer true.
 		return !inst.lastFailed && now >= inst.lastAction+stablePeriod && !inst.conditionHolds()
 	}
 	return m.isStable(now, inst)
 }
 
-// actionTrialFailed reports whether this host's action has failed to help, so that the other hosts must stop. A host that
+// actionFailedToHelp reports whether this host's action has failed to help, so that the other hosts must stop. A host that
 // acted without a turn reports failure only after it has used all its steps; otherwise hosts that acted together would
 // stop each other.
-func (inst *ruleInstance) actionTrialFailed(now Boot) bool {
+func (inst *ruleInstance) actionFailedToHelp(now Boot) bool {
 	stepsLeft := func(from int) bool {
 		return slices.ContainsFunc(inst.rule.Rungs[from:], func(r Rung) bool { return r.needsTurnAmongHosts() })
 	}

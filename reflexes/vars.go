@@ -23,13 +23,13 @@ type Var struct {
 	// MaxAge is the age after which a value is Unknown, unless the rule overrides it. Zero
 	// means that values do not expire, because the sense reports each change.
 	MaxAge time.Duration
-	// Edge marks a counter of events (edges), which only rises. See Fact.
+	// Edge marks a variable that counts single events, such as exits, and so only rises. See Fact.
 	Edge bool
-	// With is the counter whose last edge this variable describes. Like the counter, the
-	// variable is available only while a new edge is evaluated.
+	// With is set for a detail of an event, such as exit.code, and names the counter of those events. Like the counter, the
+	// detail is available only while a new event is evaluated.
 	With VarID
-	// Of and Window define a variable that the engine computes: the number of edges of the
-	// counter Of within Window.
+	// Of and Window define a variable that the engine computes. Its value is the number of recent increments of a counter:
+	// Of names the counter, and Window is the time span.
 	Of     VarID
 	Window time.Duration
 }
@@ -66,7 +66,7 @@ func (id VarID) String() string {
 	return varTable[id].Name
 }
 
-// MarshalText implements encoding.TextMarshaler: the name.
+// MarshalText implements encoding.TextMarshaler. It returns the variable's name.
 func (id VarID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.

@@ -7,12 +7,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// conditionInput is the input of one instance's conditions: the cells that they read, with
-// expired and mistrusted values as Unknown.
+// conditionInput supplies the variables that the conditions of one rule instance read. Values that have expired, or that
+// selfDoubtGuard distrusts, read as unknown.
 type conditionInput struct {
 	rule   *Rule
 	guard  *selfDoubtGuard
-	cells  []*varCell // the conditions' variables, and those that the guard needs for them
+	cells  []*varCell // the conditions' variables, and those that selfDoubtGuard needs to judge them
 	now    Boot       // the time of the current evaluation
 	facts  []Fact     // the values that captureFacts last copied
 	sensed Boot       // the time of the newest captured fact
@@ -20,7 +20,7 @@ type conditionInput struct {
 
 // Value implements expr.Source.
 func (w *conditionInput) Value(index int) Value {
-	id := varOf(index)
+	id := varIDAtIndex(index)
 	for _, c := range w.cells {
 		if c.id == id {
 			return w.valueOf(c)
@@ -72,7 +72,7 @@ func (w *conditionInput) captureFacts(now Boot) {
 		if !v.Known() && c.id.Info().With != 0 {
 			continue
 		}
-		w.facts = append(w.facts, Fact{Var: c.id, Target: subjectOf(c.id, c.target), Value: v, At: c.at, Cause: c.cause})
+		w.facts = append(w.facts, Fact{Var: c.id, Target: targetWithoutOutputPattern(c.id, c.target), Value: v, At: c.at, Cause: c.cause})
 		w.sensed = max(w.sensed, c.at)
 	}
 }
@@ -88,7 +88,7 @@ func (w *conditionInput) lastChangedCell() *varCell {
 	return last
 }
 
-// isSampledSince reports whether all sampled values that the conditions read were observed at or after at.
+// isSampledSince reports whether every polled variable that the conditions read has been sampled at or after the given time.
 func (w *conditionInput) isSampledSince(at Boot) bool {
 	for _, c := range w.cells {
 		if c.id.Info().Sampled() && c.at < at && slices.Contains(w.rule.reads, c.id) {
