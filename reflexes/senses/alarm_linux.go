@@ -19,7 +19,7 @@ func newAlarm() (*alarm, error) {
 	return &alarm{os.NewFile(uintptr(fd), "timerfd")}, nil
 }
 
-// set arms the alarm to fire in d, which must be positive, and cancels the earlier time.
+// set arms the alarm to fire after d, which must be positive. It replaces any earlier setting.
 func (a *alarm) set(d time.Duration) error {
 	raw, err := a.f.SyscallConn()
 	if err != nil {

@@ -136,7 +136,7 @@ func crossing(b *testing.B, mark float64) time.Time {
 		if first < 0 {
 			first = pressure.Some
 		}
-		ratio, ok := w.ratio(bootNow(), pressure.Some)
+		ratio, ok := w.recordAndGetTimeFraction(bootNow(), pressure.Some)
 		if ok && ratio >= mark || !ok && pressure.Some-first >= time.Duration(mark*float64(time.Second)) {
 			return time.Now()
 		}

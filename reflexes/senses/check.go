@@ -24,7 +24,8 @@ type Target struct {
 	// Addrs are the addresses at which the copy may listen. They are tried in order, so a copy that listens on only
 	// one of them is still reached.
 	Addrs []string
-	// Dial, if set, is used instead of Addrs to connect to a port. The first of Addrs then only names the copy.
+	// Dial, if set, is used instead of Addrs to connect to a port. The first of Addrs then serves only as the host in the
+	// URL of an HTTP check.
 	Dial func(ctx context.Context, port string) (net.Conn, error)
 	// Ports are the copy's ports by name.
 	Ports map[string]int

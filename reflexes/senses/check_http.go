@@ -61,7 +61,7 @@ func (t Target) httpClient(port, host string) *http.Client {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return t.dial(ctx, port) },
-			// The connection stays on this host, and certificates rarely name its address.
+			// Skip verification: the connection stays on this host, and certificates rarely name the copy's address.
 			TLSClientConfig:        &tls.Config{InsecureSkipVerify: true, ServerName: (&url.URL{Host: host}).Hostname()},
 			DisableKeepAlives:      true, // the probe must show that new connections work
 			DisableCompression:     true,

@@ -21,7 +21,7 @@ type ClockConfig struct {
 // Clocks reports pauses of this host or process, and steps of the wall clock.
 type Clocks struct {
 	cfg   ClockConfig
-	watch clockWatch // owned by Run
+	watch clockJumpDetector // previous clock readings and counts; accessed only by Run
 }
 
 // NewClocks returns a sense that detects pauses of the host and steps of the wall clock.
@@ -36,7 +36,7 @@ func NewClocks(cfg ClockConfig) (*Clocks, error) {
 	if cfg.Interval < 10*time.Millisecond || cfg.Interval > 2*time.Second {
 		return nil, fmt.Errorf("set up the sense of clocks: interval %s: want 10ms to 2s", cfg.Interval)
 	}
-	return &Clocks{cfg: cfg, watch: clockWatch{interval: cfg.Interval}}, nil
+	return &Clocks{cfg: cfg, watch: clockJumpDetector{interval: cfg.Interval}}, nil
 }
 
 // Name implements Sense.
@@ -49,7 +49,7 @@ func (c *Clocks) Vars() []reflexes.VarID {
 
 // Run implements Sense.
 func (c *Clocks) Run(ctx context.Context, emit Emit) error {
-	c.watch.started = false // the time between two runs is not a pause
+	c.watch.started = false // the time for which the sense was stopped must not count as a pause of the host
 	var facts []reflexes.Fact
 	return pollEvery(ctx, c.cfg.Now, c.cfg.Interval, func() error {
 		// Round(0) strips Go's monotonic reading, which would hide steps of the wall clock.
@@ -67,9 +67,9 @@ const (
 	slewDivisor  = 10
 )
 
-// clockWatch detects pauses and clock steps by comparing successive readings of the boot and wall clocks. It does no
+// clockJumpDetector detects pauses and clock steps by comparing successive readings of the boot and wall clocks. It does no
 // I/O.
-type clockWatch struct {
+type clockJumpDetector struct {
 	interval time.Duration
 	started  bool
 	boot     reflexes.Boot
@@ -78,7 +78,7 @@ type clockWatch struct {
 	steps    int64
 }
 
-func (c *clockWatch) appendFacts(boot reflexes.Boot, wall time.Time, to []reflexes.Fact) []reflexes.Fact {
+func (c *clockJumpDetector) appendFacts(boot reflexes.Boot, wall time.Time, to []reflexes.Fact) []reflexes.Fact {
 	to = append(to, hostFact(reflexes.HostUptime, reflexes.Float(boot.Seconds()), boot))
 	if !c.started {
 		c.started = true

@@ -9,7 +9,7 @@ import (
 
 // Copy is a copy on this host that senses observe.
 type Copy struct {
-	ID  string // "web/2"
+	ID  string // id of the copy, such as "web/2"
 	PID int    // the ID of the copy's first process; 0 while it does not run
 	// Memory and CPU are the declared resources, in bytes and cores; 0 if not declared.
 	Memory int64

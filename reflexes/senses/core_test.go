@@ -50,21 +50,21 @@ func TestWindowRatio(t *testing.T) {
 	w := newCounterWindow(time.Second, 50*time.Millisecond)
 	var total time.Duration
 	for at := time.Duration(0); at < time.Second; at += 50 * time.Millisecond {
-		if v, ok := w.ratio(at, total); ok {
+		if v, ok := w.recordAndGetTimeFraction(at, total); ok {
 			t.Fatalf("%v after %s", v, at)
 		}
 		total += 25 * time.Millisecond
 	}
-	if v, ok := w.ratio(time.Second, total); !ok || math.Abs(v-0.5) > 0.001 {
+	if v, ok := w.recordAndGetTimeFraction(time.Second, total); !ok || math.Abs(v-0.5) > 0.001 {
 		t.Errorf("half of the time: %v, %t", v, ok)
 	}
-	if v, ok := w.ratio(11*time.Second, total); !ok || v > 0.06 {
+	if v, ok := w.recordAndGetTimeFraction(11*time.Second, total); !ok || v > 0.06 {
 		t.Errorf("after a pause without pressure: %v, %t", v, ok)
 	}
-	if v, ok := w.ratio(12*time.Second, 0); ok {
+	if v, ok := w.recordAndGetTimeFraction(12*time.Second, 0); ok {
 		t.Errorf("another counter: %v", v)
 	}
-	if _, ok := w.ratio(12500*time.Millisecond, 0); ok {
+	if _, ok := w.recordAndGetTimeFraction(12500*time.Millisecond, 0); ok {
 		t.Error("what was before is compared with another counter")
 	}
 }
@@ -104,12 +104,12 @@ func TestWindowRatioAfterSlowPolling(t *testing.T) {
 	w := newCounterWindow(time.Second, 25*time.Millisecond)
 	at, total := time.Duration(0), time.Duration(0)
 	for ; at <= 5*time.Second; at += 500 * time.Millisecond {
-		w.ratio(at, total)
+		w.recordAndGetTimeFraction(at, total)
 		total += 100 * time.Microsecond // as on any host
 	}
 	at += -500*time.Millisecond + 480*time.Millisecond // the kernel wakes us
 	for waited := 10 * time.Millisecond; waited <= 200*time.Millisecond; waited += 40 * time.Millisecond {
-		if v, ok := w.ratio(at, total+waited); !ok || math.Abs(v-waited.Seconds()) > 0.001 {
+		if v, ok := w.recordAndGetTimeFraction(at, total+waited); !ok || math.Abs(v-waited.Seconds()) > 0.001 {
 			t.Errorf("%s of the last second: %v, %t", waited, v, ok)
 		}
 		at += 40 * time.Millisecond
@@ -145,7 +145,7 @@ func TestDiskFullIn(t *testing.T) {
 }
 
 func TestClockWatch(t *testing.T) {
-	c := clockWatch{interval: time.Second}
+	c := clockJumpDetector{interval: time.Second}
 	boot, wall := time.Hour, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	look := func(passed, drift time.Duration) (gap, step float64) {
 		boot += passed
@@ -222,7 +222,7 @@ func TestLinkTable(t *testing.T) {
 
 	// While the sense did not run, eth0 went down and another link appeared.
 	table.markUnreported()
-	facts = table.keepOnly(map[int]bool{2: true, 3: true}, 6, nil)
+	facts = table.removeAbsentLinks(map[int]bool{2: true, 3: true}, 6, nil)
 	facts = table.set(2, "eth0", false, 6, facts)
 	facts = table.set(3, "wg0", true, 6, facts)
 	if v, _ := last(facts, reflexes.LinkDowns, "eth0"); v != reflexes.Int(2) {
@@ -233,7 +233,7 @@ func TestLinkTable(t *testing.T) {
 	}
 
 	// eth0 is renamed, and wg0 is removed, which counts as going down.
-	facts = table.keepOnly(map[int]bool{2: true}, 7, nil)
+	facts = table.removeAbsentLinks(map[int]bool{2: true}, 7, nil)
 	facts = table.set(2, "lan0", true, 7, facts)
 	if v, ok := last(facts, reflexes.LinkUp, "eth0"); !ok || v.Known() {
 		t.Errorf("the old name: %v", facts)

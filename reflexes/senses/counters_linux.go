@@ -53,7 +53,7 @@ func (d *DiskBusy) Run(ctx context.Context, emit Emit) error {
 		for _, m := range disks {
 			c, ok := counters[deviceName(m.Device)]
 			if !ok {
-				continue // the file system is in memory, or spans several devices
+				continue // no single block device: the file system is in memory, or spans several devices
 			}
 			busy := time.Duration(c.IoTime) * time.Millisecond
 			g.add(reflexes.Target{Scope: reflexes.ScopeDisk, Name: m.path}, int64(busy), func(grown int64, over time.Duration) float64 {
@@ -113,7 +113,7 @@ func (l *LinkErrors) Run(ctx context.Context, emit Emit) error {
 	return pollEvery(ctx, l.cfg.Now, l.cfg.Interval, func() error {
 		links, err := handle.LinkList()
 		if errors.Is(err, netlink.ErrDumpInterrupted) {
-			return nil // links were added or removed during the read, so some may be missing
+			return nil // skip this read: links changed during it, so the list may be incomplete
 		}
 		if err != nil {
 			return fmt.Errorf("read counters of links: %w", err)
@@ -169,7 +169,7 @@ func (g *rateTracker) add(t reflexes.Target, value int64, toRate func(grown int6
 	g.last[t] = trackedCounter{counterReading{g.at, value}, reported}
 }
 
-// endPass returns the facts of this pass. A target that was not added since begin becomes Unknown.
+// endPass returns the facts of this pass. The rate of a target that has not been added since beginPass becomes unknown.
 func (g *rateTracker) endPass() []reflexes.Fact {
 	for t, last := range g.last {
 		if last.at != g.at {

@@ -30,8 +30,8 @@ func newDiskFillPredictor(point, device string) *diskFillPredictor {
 	}
 }
 
-// restartIfSpaceFreed restarts the measurement after space was freed, because the writer may continue at its old rate.
-// Only a gain of more than twice the recent consumption counts; a smaller one is noise.
+// restartIfSpaceFreed discards the earlier readings after space was freed, because the gain would hide a writer that keeps
+// filling the disk. Only a gain of more than twice the recent consumption counts; a smaller one is noise.
 func (d *diskFillPredictor) restartIfSpaceFreed(at reflexes.Boot, free int64) {
 	_, _, known := d.free.growthSinceOldest(at, free, fillRateMinSpan)
 	if taken := d.free.highest() - d.lastFree; (known || d.freed) && free-d.lastFree > 2*max(0, taken) {

@@ -62,7 +62,7 @@ func (d *Disks) Vars() []reflexes.VarID { return diskVars }
 
 // Run implements Sense.
 func (d *Disks) Run(ctx context.Context, emit Emit) error {
-	r := disksRun{cfg: d.cfg, disks: map[string]*diskFillPredictor{}}
+	r := diskPollState{cfg: d.cfg, disks: map[string]*diskFillPredictor{}}
 	return pollEvery(ctx, d.cfg.Now, d.cfg.Interval, func() error {
 		disks, err := localDisks(d.cfg.Proc, d.currentNames())
 		if err != nil {
@@ -73,14 +73,14 @@ func (d *Disks) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-// disksRun holds the state of one call of Disks.Run.
-type disksRun struct {
+// diskPollState holds the state of one call of Disks.Run.
+type diskPollState struct {
 	cfg   DisksConfig
-	disks map[string]*diskFillPredictor // by mount point
+	disks map[string]*diskFillPredictor // fill predictor of each file system, keyed by mount point
 	facts []reflexes.Fact
 }
 
-func (r *disksRun) readDisks(disks []localDisk) []reflexes.Fact {
+func (r *diskPollState) readDisks(disks []localDisk) []reflexes.Fact {
 	r.facts = r.facts[:0]
 	seen := make(map[string]bool, len(disks))
 	for _, m := range disks {
@@ -102,7 +102,7 @@ func (r *disksRun) readDisks(disks []localDisk) []reflexes.Fact {
 	return r.facts
 }
 
-func (r *disksRun) appendDiskFacts(m localDisk, st *unix.Statfs_t) {
+func (r *diskPollState) appendDiskFacts(m localDisk, st *unix.Statfs_t) {
 	d := r.disks[m.path]
 	if d == nil || d.device != m.Device { // a different file system is mounted now
 		d = newDiskFillPredictor(m.path, m.Device)

@@ -2,10 +2,8 @@
 // links, disks, clocks, and the usage of copies. It only reports; package reflexes
 // decides.
 //
-// A Set runs the senses whose variables are read, restarts failed ones, and holds their
-// facts for one consumer. Probes of checks (NewProbe) are separate: the supervisor of a
-// copy calls them.
+// A sense is one source of facts. A Set runs the senses whose variables are read, restarts failed ones, and buffers their
+// facts for one consumer. The probes of health checks (NewProbe) are not part of a Set: the supervisor of a copy calls them.
 //
-// The senses read the Linux kernel; on other systems only Set and probes are
-// there. See DESIGN.md.
+// The senses need the Linux kernel; on other systems the package has only the Set type and the probes. See DESIGN.md.
 package senses

@@ -14,7 +14,7 @@ import (
 // Message is a received event.
 type Message struct {
 	ID      string        // the event's ID; a duplicate has the same ID
-	Subject string        // as in app.web.2.unhealthy
+	Subject string        // the event's subject, such as app.web.2.unhealthy
 	Chain   string        // the rules whose actions led to the event; see reflexes.Cause
 	Age     time.Duration // the event's age when it was published
 }
@@ -23,8 +23,8 @@ type Message struct {
 type EventsConfig struct {
 	// Target is the name by which rules refer to the sense. Required.
 	Target string
-	// Listen subscribes to the events, calls ready once, and then calls heard for each message in turn. It returns
-	// when ctx ends or the subscription fails. Required.
+	// Listen subscribes to the events. It calls its first callback once the subscription is active, and its second for each
+	// message in order. It returns when ctx ends or the subscription fails. Required.
 	Listen func(ctx context.Context, ready func(), heard func(Message)) error
 	// Now is the boot clock; required.
 	Now Clock
@@ -45,8 +45,8 @@ type Events struct {
 	target reflexes.Target
 
 	mu     sync.Mutex
-	count  int64                           // events counted in all runs
-	recent [rememberedEvents]receivedEvent // a ring buffer, written at count%rememberedEvents
+	count  int64                           // total number of events counted, across all calls of Run
+	recent [rememberedEvents]receivedEvent // ring buffer of the latest events; the next goes to index count%rememberedEvents
 	seen   map[string]bool                 // the IDs in the ring buffer
 }
 
@@ -118,8 +118,8 @@ func (s *Events) countIfNew(m Message, at reflexes.Boot) (count int64, isNew boo
 	return s.count, true
 }
 
-// HeardAt returns the ID of the last event that was received at or before the time at, or of the newest event if at is
-// 0. It returns "" if there is none.
+// HeardAt returns the ID of the last event that was received no later than the given time, or of the newest event if that
+// time is 0. It returns "" if there is none.
 func (s *Events) HeardAt(at reflexes.Boot) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -112,7 +112,7 @@ func (f *Files) reset() { clear(f.seen) }
 // Run implements Sense.
 func (f *Files) Run(ctx context.Context, emit Emit) error {
 	ino, err := inotify.New()
-	r := &filesRun{Files: f, emit: emit, ino: ino, dirs: map[int32]string{}, batches: make(chan inotifyBatch), done: make(chan struct{})}
+	r := &fileWatchState{Files: f, emit: emit, ino: ino, dirs: map[int32]string{}, batches: make(chan inotifyBatch), done: make(chan struct{})}
 	if err != nil {
 		f.cfg.Logger.Warn("files cannot be watched, so they are polled", "sense", f.cfg.Target, "every", f.cfg.Relook, "error", err)
 		return r.watchFiles(ctx)
@@ -126,12 +126,12 @@ func (f *Files) Run(ctx context.Context, emit Emit) error {
 	return err
 }
 
-// filesRun holds the state of one call of Files.Run.
-type filesRun struct {
+// fileWatchState holds the state of one call of Files.Run.
+type fileWatchState struct {
 	*Files
 	emit    Emit
 	ino     *inotify.Watcher // nil if inotify is unavailable
-	dirs    map[int32]string // watched directories
+	dirs    map[int32]string // watched directories, keyed by inotify watch descriptor
 	batches chan inotifyBatch
 	done    chan struct{}
 }
@@ -141,7 +141,7 @@ type inotifyBatch struct {
 	err    error
 }
 
-func (r *filesRun) receiveInotifyEvents() {
+func (r *fileWatchState) receiveInotifyEvents() {
 	for {
 		events, err := r.ino.Read()
 		select {
@@ -155,12 +155,12 @@ func (r *filesRun) receiveInotifyEvents() {
 	}
 }
 
-func (r *filesRun) watchFiles(ctx context.Context) error {
+func (r *fileWatchState) watchFiles(ctx context.Context) error {
 	poll := time.NewTicker(r.cfg.Relook)
 	defer poll.Stop()
 	r.addWatches()
 	r.checkAllPaths()
-	// The first count signals that no change is missed from now on.
+	// Emit the initial count. It shows the consumer that watching has begun, and no later change is missed.
 	r.emit([]reflexes.Fact{fact(reflexes.SenseCount, r.target, reflexes.Int(r.count), r.cfg.Now())})
 	for {
 		select {
@@ -184,7 +184,7 @@ const fileMask = unix.IN_CLOSE_WRITE | unix.IN_CREATE | unix.IN_DELETE | unix.IN
 	unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 
 // addWatches adds the missing watches. A path that cannot be watched is polled and retried later.
-func (r *filesRun) addWatches() {
+func (r *fileWatchState) addWatches() {
 	if r.ino == nil {
 		return
 	}
@@ -197,7 +197,7 @@ func (r *filesRun) addWatches() {
 	}
 }
 
-func (r *filesRun) applyEvents(events []inotify.Event) {
+func (r *fileWatchState) applyEvents(events []inotify.Event) {
 	for _, e := range events {
 		dir, ok := r.dirs[e.Watch]
 		switch {
@@ -206,7 +206,7 @@ func (r *filesRun) applyEvents(events []inotify.Event) {
 			r.checkAllPaths()
 			for _, p := range r.cfg.Paths {
 				if r.seen[p].dir {
-					r.reportChange(p) // assume that an entry has changed
+					r.reportChange(p) // inotify lost events, so assume that a file in the directory has changed
 				}
 			}
 		case !ok:
@@ -232,7 +232,7 @@ func isHalfWritten(dir string, e inotify.Event) bool {
 
 // checkEntry checks the watched paths that a changed directory entry may affect: the entry itself and, for a symbolic link,
 // the files behind it.
-func (r *filesRun) checkEntry(dir string, e inotify.Event) {
+func (r *fileWatchState) checkEntry(dir string, e inotify.Event) {
 	const attributesOnly = unix.IN_ATTRIB
 	for _, p := range r.cfg.Paths {
 		switch {
@@ -259,26 +259,26 @@ func wasJustWritten(path string) bool {
 	return unix.Stat(path, &st) == nil && time.Since(time.Unix(st.Mtim.Unix())).Abs() < 20*time.Millisecond
 }
 
-func (r *filesRun) checkAllPaths() {
+func (r *fileWatchState) checkAllPaths() {
 	for _, p := range r.cfg.Paths {
 		r.checkPath(p)
 	}
 }
 
 // checkPath compares a path with its last fingerprint, and reports a change.
-func (r *filesRun) checkPath(path string) {
+func (r *fileWatchState) checkPath(path string) {
 	now := fingerprintOf(path)
 	was, known := r.seen[path]
 	r.seen[path] = now
 	if now.dir && r.ino != nil {
-		was.mtime = now.mtime // inotify reports changes of the directory's entries one by one
+		was.mtime = now.mtime // ignore the directory's mtime: inotify already reports each changed entry
 	}
 	if known && was != now {
 		r.reportChange(path)
 	}
 }
 
-func (r *filesRun) reportChange(path string) {
+func (r *fileWatchState) reportChange(path string) {
 	r.count++
 	at := r.cfg.Now()
 	r.emit([]reflexes.Fact{

@@ -159,7 +159,7 @@ func TestLostFileChanges(t *testing.T) {
 	ino, err := inotify.New()
 	do(t, err)
 	defer ino.Close()
-	r := &filesRun{Files: f, emit: func(more []reflexes.Fact) { facts = append(facts, more...) }, ino: ino, dirs: map[int32]string{}}
+	r := &fileWatchState{Files: f, emit: func(more []reflexes.Fact) { facts = append(facts, more...) }, ino: ino, dirs: map[int32]string{}}
 	r.addWatches()
 	r.checkAllPaths()
 	r.applyEvents([]inotify.Event{{Watch: -1, Mask: unix.IN_Q_OVERFLOW}})

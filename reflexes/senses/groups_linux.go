@@ -15,8 +15,8 @@ import (
 // cgroupDirs holds the directories of the control groups that belong to one copy alone. A field is empty if the copy
 // shares that group with others, or the group is not visible.
 type cgroupDirs struct {
-	v2                    string // cgroup v2, with or without controllers
-	memory, cpuacct, pids string // cgroup v1
+	v2                    string // directory in the cgroup v2 hierarchy, with or without controllers
+	memory, cpuacct, pids string // directories in the cgroup v1 hierarchies of these controllers
 }
 
 // cgroupFinder finds the control groups of copies, on any mix of cgroup v1 and v2.
@@ -51,7 +51,7 @@ func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 		path, own := g.V1(controller), f.self.V1(controller)
 		if controller == "" {
 			path, own = g.V2(), f.self.V2()
-			if strings.HasSuffix(path, ".service/paused") { // a singleton is in this subgroup only during a pause
+			if strings.HasSuffix(path, ".service/paused") { // use the parent group: a singleton's copy is in this subgroup only while paused
 				path = filepath.Dir(path)
 			}
 		}
@@ -71,8 +71,8 @@ func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 	return cgroupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
 }
 
-// clearSharedCgroups clears the control groups that several copies share, such as the login session's group under an
-// unprivileged agent.
+// clearSharedCgroups blanks each cgroup directory that appears for more than one copy. That happens, for example, with the
+// login session's group under an unprivileged agent.
 func clearSharedCgroups(all []*cgroupDirs) {
 	count := map[string]int{}
 	for _, d := range all {

@@ -23,8 +23,8 @@ type HostConfig struct {
 	Proc string
 }
 
-// validate fills in defaults, and rejects an interval above most. That limit leaves half a second for a late read
-// before the sense's values expire.
+// validate fills in defaults, and rejects an interval above the given maximum. Callers choose the maximum so that a read can
+// be half a second late before the sense's values expire.
 func (c *HostConfig) validate(interval, most time.Duration) error {
 	if c.Interval == 0 {
 		c.Interval = interval
@@ -41,22 +41,22 @@ func (c *HostConfig) validate(interval, most time.Duration) error {
 	return nil
 }
 
-// fileSense is a sense that reads a few files of /proc at an interval. It keeps them open, and allocates nothing when
+// procFileSense is a sense that reads a few files of /proc at an interval. It keeps them open, and allocates nothing when
 // it reads them.
-type fileSense struct {
+type procFileSense struct {
 	cfg   HostConfig
 	name  string
 	vars  []reflexes.VarID
-	paths []string // relative to cfg.Proc
+	paths []string // the files to read, relative to cfg.Proc
 	size  int      // the approximate size of each file, in bytes
 	// newParser returns the function that turns the files' contents into facts. It is called once for each Run.
 	newParser func() func(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error)
 }
 
-func (s *fileSense) Name() string           { return s.name }
-func (s *fileSense) Vars() []reflexes.VarID { return s.vars }
+func (s *procFileSense) Name() string           { return s.name }
+func (s *procFileSense) Vars() []reflexes.VarID { return s.vars }
 
-func (s *fileSense) Run(ctx context.Context, emit Emit) error {
+func (s *procFileSense) Run(ctx context.Context, emit Emit) error {
 	files := make([]*procfs.File, 0, len(s.paths))
 	defer func() {
 		for _, f := range files {
@@ -81,9 +81,9 @@ func (s *fileSense) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-// fileReader holds the open files and buffers for one Run of a fileSense.
+// fileReader holds the open files and buffers for one Run of a procFileSense.
 type fileReader struct {
-	sense *fileSense
+	sense *procFileSense
 	files []*procfs.File
 	texts [][]byte
 	facts []reflexes.Fact
@@ -106,7 +106,7 @@ func NewMemory(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(200*time.Millisecond, time.Second*3/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of memory: %w", err)
 	}
-	return &fileSense{
+	return &procFileSense{
 		cfg: cfg, name: "memory", paths: []string{"meminfo"}, size: 4 << 10,
 		vars:      []reflexes.VarID{reflexes.HostMemAvail, reflexes.HostMemAvailBytes, reflexes.HostSwapUsed},
 		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return memoryFacts },
@@ -133,7 +133,7 @@ func NewCPU(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(time.Second, time.Second*9/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of the CPU: %w", err)
 	}
-	return &fileSense{
+	return &procFileSense{
 		cfg: cfg, name: "cpu", paths: []string{"stat"}, size: 8 << 10,
 		vars: []reflexes.VarID{reflexes.HostCPUBusy, reflexes.HostCPUCount},
 		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) {
@@ -157,7 +157,7 @@ func (b *busyRatio) appendFacts(at reflexes.Boot, files [][]byte, to []reflexes.
 	last, began := b.last, b.started
 	b.last, b.started = now, true
 	to = append(to, hostFact(reflexes.HostCPUCount, reflexes.Int(int64(countCPUs(files[0]))), at))
-	// Idle counters can go back slightly; the ratio is then skipped.
+	// The kernel's idle counters can decrease slightly; no ratio is reported for such a read.
 	if began && now.Total > last.Total && now.Busy >= last.Busy {
 		ratio := min(1, float64(now.Busy-last.Busy)/float64(now.Total-last.Total))
 		to = append(to, hostFact(reflexes.HostCPUBusy, reflexes.Float(ratio), at))
@@ -185,14 +185,16 @@ func NewLoad(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of load: %w", err)
 	}
-	return &fileSense{
+	return &procFileSense{
 		cfg: cfg, name: "load", paths: []string{"loadavg", "stat", "sys/kernel/pid_max", "sys/kernel/threads-max"}, size: 8 << 10,
-		vars:      []reflexes.VarID{reflexes.HostLoad, reflexes.HostPids},
-		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return loadFacts },
+		vars: []reflexes.VarID{reflexes.HostLoad, reflexes.HostPids},
+		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) {
+			return appendLoadAverageFacts
+		},
 	}, nil
 }
 
-func loadFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
+func appendLoadAverageFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error) {
 	load, err := procfs.ParseLoad(files[0])
 	if err != nil {
 		return to, err
@@ -212,7 +214,7 @@ func NewLimits(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of limits: %w", err)
 	}
-	return &fileSense{
+	return &procFileSense{
 		cfg: cfg, name: "limits", paths: []string{"sys/fs/file-nr"}, size: 128,
 		vars:      []reflexes.VarID{reflexes.HostFiles},
 		newParser: func() func(reflexes.Boot, [][]byte, []reflexes.Fact) ([]reflexes.Fact, error) { return openFilesFacts },

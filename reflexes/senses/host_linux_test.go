@@ -89,7 +89,7 @@ func TestHostSensesAllocateNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	cfg := HostConfig{Now: bootNow}
 	for _, s := range []Sense{must[Sense](t)(NewMemory(cfg)), must[Sense](t)(NewCPU(cfg)), must[Sense](t)(NewLoad(cfg)), must[Sense](t)(NewLimits(cfg))} {
-		r, done := reader(t, s.(*fileSense))
+		r, done := reader(t, s.(*procFileSense))
 		look := func() {
 			if _, err := r.read(); err != nil {
 				t.Error(err)
@@ -103,7 +103,7 @@ func TestHostSensesAllocateNothing(t *testing.T) {
 	}
 }
 
-func reader(t testing.TB, s *fileSense) (*fileReader, func()) {
+func reader(t testing.TB, s *procFileSense) (*fileReader, func()) {
 	t.Helper()
 	r := &fileReader{sense: s, texts: make([][]byte, len(s.paths)), parse: s.newParser()}
 	for _, p := range s.paths {

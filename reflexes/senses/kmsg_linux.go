@@ -42,8 +42,8 @@ func openKmsg(path string, next uint64) (*kmsgReader, error) {
 	return &kmsgReader{f: os.NewFile(uintptr(fd), path), nextSeq: next}, nil
 }
 
-// follow calls handle for each kernel message, and lost when messages were overwritten
-// unread. It returns nil when the log is closed or ctx ends.
+// follow calls the first callback for each kernel message, and the second when messages were overwritten before they were
+// read. It returns nil when the log is closed or ctx ends.
 func (k *kmsgReader) follow(ctx context.Context, handle func(text []byte), lost func()) error {
 	buf := make([]byte, procfs.MaxRecord)
 	began, n := time.Now(), 0

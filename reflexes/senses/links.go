@@ -6,12 +6,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// linkTable holds the state of the host's network links, and turns updates into facts. It does no I/O. It outlives a
-// run of the sense, so that changes between runs are found by comparison.
+// linkTable holds the state of the host's network links, and turns updates into facts. It does no I/O. It is kept between
+// calls of Links.Run, so that changes in between are detected.
 type linkTable struct {
 	links map[int]*linkState
-	named []string // links that rules name
-	// missing holds the links that have disappeared although rules name them. They are reported as down.
+	named []string // names of the network links that rules refer to explicitly
+	// missing holds the network links that have disappeared, but that a rule refers to by name. They are reported as down.
 	missing map[string]*linkState
 }
 
@@ -21,7 +21,7 @@ type linkState struct {
 	addresses int
 	gateway   bool // a default route leads through the link
 	downs     int64
-	reported  bool // the link was reported since the run began
+	reported  bool // the link's facts have been emitted in the current call of Links.Run
 }
 
 // maxLinks limits how many network links are tracked.
@@ -51,7 +51,7 @@ func (t *linkTable) reset() {
 // set updates the name and state of one link, and appends the facts that changed.
 func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	l := t.links[index]
-	if l != nil && l.name != name { // to rules, a renamed link is a new one
+	if l != nil && l.name != name { // rules know links by name, so treat a renamed link as a new one
 		was := *l
 		to = t.remove(index, at, to)
 		l = t.add(index, name)
@@ -84,7 +84,7 @@ func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []
 	return to
 }
 
-// add adds a link. A link that had disappeared keeps its count of downs.
+// add starts to track a network link. A link that reappears keeps its count of how often it went down.
 func (t *linkTable) add(index int, name string) *linkState {
 	l := &linkState{name: name}
 	if back := t.missing[name]; back != nil {
@@ -95,8 +95,8 @@ func (t *linkTable) add(index int, name string) *linkState {
 	return l
 }
 
-// remove removes a link, which counts as going down. A link that a rule names stays
-// known as down.
+// remove handles the disappearance of a network link, which counts as going down. If a rule refers to the link by name, it
+// goes on being reported as down; otherwise its variables become unknown.
 func (t *linkTable) remove(index int, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	l := t.links[index]
 	if l == nil {
@@ -130,7 +130,8 @@ func (t *linkTable) reportMissing(l *linkState, at reflexes.Boot, to []reflexes.
 		l.addressFact(at), l.gatewayFact(at))
 }
 
-// setLinksNamedByRules replaces the list of links that rules name.
+// setLinksNamedByRules replaces the list of network links that rules refer to by name, and forgets the missing links that
+// are no longer on it.
 func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	t.named = names
 	for name, l := range t.missing {
@@ -142,8 +143,9 @@ func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Boot, to []
 	return to
 }
 
-// keepOnly removes the links whose indexes are not in present, and reports the missing links that rules name.
-func (t *linkTable) keepOnly(present map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// removeAbsentLinks removes the network links whose interface indexes are not in the given set. It reports as down the missing links
+// that rules refer to by name.
+func (t *linkTable) removeAbsentLinks(present map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	for index := range t.links {
 		if !present[index] {
 			to = t.remove(index, at, to)

@@ -33,7 +33,7 @@ type LinksConfig struct {
 type Links struct {
 	*namedTargets
 	cfg   LinksConfig
-	table *linkTable // owned by Run
+	table *linkTable // last known state of the links; accessed only by Run
 }
 
 // NewLinks returns a sense that reports the network links of the network namespace in which it runs.
@@ -87,7 +87,7 @@ func (l *Links) Run(ctx context.Context, emit Emit) error {
 		_ = socket.SetReceiveBufferSize(linkBufferSize, false)
 	}
 
-	r := &linksRun{Links: l, emit: emit, handle: handle, batches: make(chan netlinkBatch), done: make(chan struct{})}
+	r := &linkWatchState{Links: l, emit: emit, handle: handle, batches: make(chan netlinkBatch), done: make(chan struct{})}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer socket.Close()
@@ -99,8 +99,8 @@ func (l *Links) Run(ctx context.Context, emit Emit) error {
 	return r.watchLinks(ctx)
 }
 
-// linksRun holds the state of one call of Links.Run.
-type linksRun struct {
+// linkWatchState holds the state of one call of Links.Run.
+type linkWatchState struct {
 	*Links
 	emit    Emit
 	handle  *netlink.Handle
@@ -119,10 +119,10 @@ type netlinkBatch struct {
 	err  error
 }
 
-// receiveNetlinkMessages reads the netlink socket until it is closed or fails. After an overflow the kernel silently
-// drops all messages until the queue is empty, so receive reports the loss only then. A listing made earlier would be
-// overwritten by the queued messages, and would miss the dropped ones.
-func (r *linksRun) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
+// receiveNetlinkMessages reads the netlink socket until it is closed or fails. After an overflow, the kernel silently drops
+// all new messages until the queue is empty. The loss, which triggers a full listing, is therefore reported only once the
+// queue has drained. An earlier listing would be overwritten by the older queued messages, and would miss the dropped ones.
+func (r *linkWatchState) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
 	for lost := false; ; {
 		var n netlinkBatch
 		if lost && !isReadable(socket) {
@@ -133,7 +133,7 @@ func (r *linksRun) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
 			case errors.Is(err, unix.ENOBUFS):
 				lost = true
 				continue
-			case err == nil && from.Pid != nl.PidKernel: // any process may send to this socket
+			case err == nil && from.Pid != nl.PidKernel: // ignore messages that are not from the kernel: any process may send here
 				continue
 			}
 			n = netlinkBatch{msgs: msgs, err: err}
@@ -159,7 +159,7 @@ func isReadable(socket *nl.NetlinkSocket) bool {
 	}
 }
 
-func (r *linksRun) watchLinks(ctx context.Context) error {
+func (r *linkWatchState) watchLinks(ctx context.Context) error {
 	r.table.markUnreported()
 	r.updateLinksNamedByRules()
 	r.linksStale, r.addressesStale, r.routesStale = true, true, true
@@ -199,14 +199,14 @@ func (r *linksRun) watchLinks(ctx context.Context) error {
 	}
 }
 
-// updateLinksNamedByRules updates the links that rules name.
-func (r *linksRun) updateLinksNamedByRules() {
+// updateLinksNamedByRules passes the link names that rules now refer to on to the link table, and emits the resulting facts.
+func (r *linkWatchState) updateLinksNamedByRules() {
 	r.facts = r.table.setLinksNamedByRules(r.currentNames(), r.cfg.Now(), r.facts[:0])
 	r.emitFacts()
 }
 
 // applyBatch reports the link changes in a batch of messages, and marks the tables that need to be listed again.
-func (r *linksRun) applyBatch(n netlinkBatch) {
+func (r *linkWatchState) applyBatch(n netlinkBatch) {
 	if n.lost {
 		r.cfg.Logger.Warn("changes of links were lost; listing all")
 		r.linksStale, r.addressesStale, r.routesStale = true, true, true
@@ -228,9 +228,9 @@ func (r *linksRun) applyBatch(n netlinkBatch) {
 	r.emitFacts()
 }
 
-func (r *linksRun) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Boot) {
+func (r *linkWatchState) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Boot) {
 	if len(m.Data) < unix.SizeofIfInfomsg || nl.DeserializeIfInfomsg(m.Data).Family != unix.AF_UNSPEC {
-		return // a bridge's message about its port
+		return // not about the link itself, such as a bridge's message about one of its ports
 	}
 	header := unix.NlMsghdr(m.Header)
 	link, err := netlink.LinkDeserialize(&header, m.Data)
@@ -239,7 +239,7 @@ func (r *linksRun) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Boot) 
 		r.linksStale = true
 		return
 	}
-	r.routesStale = true // the kernel does not announce routes that end with their link
+	r.routesStale = true // the kernel sends no message for routes that disappear with their link
 	if m.Header.Type == unix.RTM_DELLINK {
 		r.facts = r.table.remove(link.Attrs().Index, at, r.facts)
 		return
@@ -247,7 +247,7 @@ func (r *linksRun) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Boot) 
 	r.setLink(link, at)
 }
 
-func (r *linksRun) setLink(link netlink.Link, at reflexes.Boot) {
+func (r *linkWatchState) setLink(link netlink.Link, at reflexes.Boot) {
 	const up = unix.IFF_UP | unix.IFF_LOWER_UP
 	a := link.Attrs()
 	r.facts = r.table.set(a.Index, a.Name, a.RawFlags&up == up, at, r.facts)
@@ -255,7 +255,7 @@ func (r *linksRun) setLink(link netlink.Link, at reflexes.Boot) {
 
 // relistStaleTables lists the links, addresses and routes that are marked as stale. A table that changes during its
 // listing stays marked.
-func (r *linksRun) relistStaleTables() error {
+func (r *linkWatchState) relistStaleTables() error {
 	at := r.cfg.Now()
 	r.facts = r.facts[:0]
 	if r.linksStale {
@@ -268,7 +268,7 @@ func (r *linksRun) relistStaleTables() error {
 			for _, link := range all {
 				present[link.Attrs().Index] = true
 			}
-			r.facts = r.table.keepOnly(present, at, r.facts)
+			r.facts = r.table.removeAbsentLinks(present, at, r.facts)
 		}
 		for _, link := range all {
 			r.setLink(link, at)
@@ -290,7 +290,7 @@ func (r *linksRun) relistStaleTables() error {
 	return nil
 }
 
-func (r *linksRun) listAddresses(at reflexes.Boot) error {
+func (r *linkWatchState) listAddresses(at reflexes.Boot) error {
 	all, err := r.handle.AddrList(nil, netlink.FAMILY_ALL)
 	if r.addressesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.addressesStale {
 		return fmt.Errorf("list addresses: %w", err)
@@ -305,7 +305,7 @@ func (r *linksRun) listAddresses(at reflexes.Boot) error {
 	return nil
 }
 
-func (r *linksRun) listRoutes(at reflexes.Boot) error {
+func (r *linkWatchState) listRoutes(at reflexes.Boot) error {
 	through := map[int]bool{}
 	err := r.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(route netlink.Route) bool {
 		if route.Type == unix.RTN_UNICAST && isDefaultRoute(route) {
@@ -331,7 +331,7 @@ func isDefaultRoute(r netlink.Route) bool {
 	return ones == 0 && r.Dst.IP.IsUnspecified()
 }
 
-func (r *linksRun) emitFacts() {
+func (r *linkWatchState) emitFacts() {
 	if len(r.facts) > 0 {
 		r.emit(r.facts)
 	}

@@ -190,7 +190,7 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 	ns := newNetns(t)
 	a, _ := ns.cable(t, "a0", "far0")
 	heard := make(chan []reflexes.Fact, 1000)
-	var r *linksRun
+	var r *linkWatchState
 	made := make(chan struct{})
 	ns.do <- func() {
 		defer close(made)
@@ -199,7 +199,7 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		r = &linksRun{Links: newLinks(t), handle: handle, batches: make(chan netlinkBatch), done: make(chan struct{})}
+		r = &linkWatchState{Links: newLinks(t), handle: handle, batches: make(chan netlinkBatch), done: make(chan struct{})}
 	}
 	<-made
 	if r == nil {

@@ -14,7 +14,7 @@ func TestLinkDownWhileIdleIsNotCounted(t *testing.T) {
 	table.set(6, "eth1", true, 1, nil)
 	table.reset()
 	table.markUnreported()
-	facts := table.set(5, "eth0", false, 2, table.keepOnly(map[int]bool{5: true}, 2, nil))
+	facts := table.set(5, "eth0", false, 2, table.removeAbsentLinks(map[int]bool{5: true}, 2, nil))
 	up, _ := last(facts, reflexes.LinkUp, "eth0")
 	for _, f := range facts {
 		if f.Var == reflexes.LinkDowns && f.Value.AsInt() > 0 || up != reflexes.Bool(false) {
@@ -42,11 +42,11 @@ func TestMissedLinks(t *testing.T) {
 		t.Errorf("both are gone: %v", facts)
 	}
 	table.markUnreported() // another run
-	facts = table.keepOnly(map[int]bool{9: true}, 3, nil)
+	facts = table.removeAbsentLinks(map[int]bool{9: true}, 3, nil)
 	if facts = table.set(9, "wg0", true, 3, facts); up(facts, "wg0") != reflexes.Bool(true) {
 		t.Errorf("it is back: %v", facts)
 	}
-	facts = table.keepOnly(map[int]bool{12: true}, 4, nil) // recreated between two listings
+	facts = table.removeAbsentLinks(map[int]bool{12: true}, 4, nil) // recreated between two listings
 	if facts = table.set(12, "wg0", true, 4, facts); up(facts, "wg0") != reflexes.Bool(true) || table.links[12].downs != 2 {
 		t.Errorf("another one of that name: %v", facts)
 	}

@@ -16,7 +16,7 @@ import (
 // localDisk is a file system on this host's own storage, as opposed to a network file system.
 type localDisk struct {
 	procfs.Mount
-	path string // the target's name: the mount point, or a path on it that a rule names
+	path string // the disk's name in rules: its mount point, or a path on it that a rule refers to
 }
 
 // localTypes are the types of local file systems that can fill up.
@@ -82,7 +82,7 @@ func mountsOf(proc, pid string) (map[string]procfs.Mount, error) {
 // own read-only mounts, such as /boot. So for a mount that the agent sees as read-only, the view of PID 1 decides, if
 // it is accessible.
 func (d *localDisk) isReadOnly(proc string, st *unix.Statfs_t) bool {
-	if d.stoppedAfterError() {
+	if d.refusesWritesAfterError() {
 		return true
 	}
 	if st.Flags&unix.ST_RDONLY == 0 {
@@ -96,10 +96,10 @@ func (d *localDisk) isReadOnly(proc string, st *unix.Statfs_t) bool {
 	return !ok || m.Device != d.Device || m.ReadOnly || slices.Contains(strings.Split(m.Options, ","), "ro")
 }
 
-// stoppedAfterError reports whether ext4 refuses writes after an error. Since Linux 6.12, ext4 no longer marks such a
+// refusesWritesAfterError reports whether ext4 refuses writes after an error. Since Linux 6.12, ext4 no longer marks such a
 // file system as read-only. From 6.15 on, a mount option shows the state. In between, the state looks like a shutdown,
 // in which even reading an extended attribute fails.
-func (d *localDisk) stoppedAfterError() bool {
+func (d *localDisk) refusesWritesAfterError() bool {
 	if !strings.HasPrefix(d.Type, "ext") {
 		return false
 	}

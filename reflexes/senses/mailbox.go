@@ -7,11 +7,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// mailbox is the engine's inbox behind a lock. It also tracks each sense's known facts, to withdraw them when the
-// sense fails and to limit their number.
+// mailbox is a reflexes.Inbox that is safe for concurrent use. It also tracks the current facts of each sense, to limit
+// their number and to make them unknown when the sense fails.
 //
-// All methods may be called from any goroutine, take by one. In the steady state
-// they allocate nothing.
+// Only one goroutine may call the take method; any goroutine may call the others. In the steady state they allocate nothing.
 type mailbox struct {
 	limit int // the most known facts that one sense may have
 	ready chan struct{}
@@ -36,7 +35,7 @@ type knownFact struct {
 // sourceStats counts the facts from one source. A source is either one sense, or all callers of Set.Offer.
 type sourceStats struct {
 	known      int   // facts that currently have a value
-	dropped    int64 // facts beyond the limit
+	dropped    int64 // number of facts dropped because the source had reached its limit
 	lastFactAt reflexes.Boot
 	reported   bool // the source has emitted a fact in this run
 }
@@ -73,7 +72,7 @@ func (m *mailbox) recordFact(source int, f *reflexes.Fact) bool {
 			delete(m.known, key)
 			o.known--
 		}
-		return wasKnown || isEventVar(f.Var) // otherwise the consumer has no value to drop; see forget
+		return wasKnown || isEventVar(f.Var) // deliver "unknown" only if the consumer may hold a value; see mailbox.forget
 	case !wasKnown && o.known >= m.limit:
 		o.dropped++
 		return false
@@ -102,7 +101,8 @@ func (m *mailbox) take(to []reflexes.Fact) []reflexes.Fact {
 	return append(to, m.inbox.Take()...)
 }
 
-// forget withdraws all facts of a source. Event counters keep their values in the consumer.
+// forget makes all variables of a source unknown. Event counters and their details are the exception: the consumer keeps
+// their last values.
 func (m *mailbox) forget(source int, at reflexes.Boot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,6 +12,6 @@ type Instance struct {
 // Reading is the usage of all processes of one copy.
 type Reading struct {
 	ID     string
-	CPU    time.Duration // cumulative; never decreases for one Instance
-	Memory int64         // bytes
+	CPU    time.Duration // total CPU time used; never decreases until the copy is restarted
+	Memory int64         // memory in use, in bytes
 }

@@ -15,14 +15,14 @@ import (
 // The zero value is ready to use, from any goroutine.
 type Meter struct {
 	mu     sync.Mutex
-	finder *cgroupFinder           // nil if the kernel has no control groups, or nothing was requested yet
-	known  map[Instance]meterState // the copies of the last request
+	finder *cgroupFinder           // nil before the first Read, or if the kernel has no control groups
+	known  map[Instance]meterState // state of the copies that were passed to the last Read
 }
 
 // meterState is the state that a Meter keeps for one Instance between requests.
 type meterState struct {
 	dirs      cgroupDirs
-	dirsFinal bool // dirs was found long after the start, and is not looked up again
+	dirsFinal bool // the cgroups were found long enough after the copy's start to need no new lookup
 	cpu       cpuCounter
 }
 
@@ -86,7 +86,7 @@ func measureCopy(c Instance, d cgroupDirs, table func() processTable) (r Reading
 	if u.memory == nil || u.cpu == nil {
 		members := cgroupProcesses(d.v2)
 		if len(members) == 0 {
-			members = table().processFamily(c.PID)
+			members = table().processTreeAndSessions(c.PID)
 		}
 		if len(members) == 0 {
 			return r, false
@@ -142,7 +142,7 @@ type processTable struct {
 
 func readProcessTable() processTable {
 	t := processTable{byPID: map[int]procfs.Process{}, below: map[int][]int{}}
-	entries, _ := os.ReadDir("/proc") // a process that is not listed counts as ended
+	entries, _ := os.ReadDir("/proc") // on an error, the processes that were not listed count as ended
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {
@@ -161,9 +161,9 @@ func (t processTable) add(pid int, p procfs.Process) {
 	t.below[p.Session] = append(t.below[p.Session], pid)
 }
 
-// processFamily returns a running process, its descendants, and the members of the sessions that any of them lead. Including
+// processTreeAndSessions returns a running process, its descendants, and the members of the sessions that any of them lead. Including
 // the sessions finds processes that have lost their parent.
-func (t processTable) processFamily(rootPID int) (members []procfs.Process) {
+func (t processTable) processTreeAndSessions(rootPID int) (members []procfs.Process) {
 	if p, ok := t.byPID[rootPID]; !ok || !p.Running() {
 		return nil
 	}

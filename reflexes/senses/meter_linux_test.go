@@ -69,7 +69,7 @@ func TestFamilyKeepsOrphansOfItsSession(t *testing.T) {
 		table.add(pid, p)
 	}
 	var pages uint64
-	for _, p := range table.processFamily(10) {
+	for _, p := range table.processTreeAndSessions(10) {
 		pages += p.Resident
 	}
 	if pages != 7 {

@@ -7,13 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// namedTargets holds the names of the targets that rules name explicitly. Senses report these targets even when they are
-// missing, because a rule may be waiting for just that. It is safe for concurrent use.
+// namedTargets holds the targets that rules refer to by their exact name, without a wildcard. Senses report these targets
+// even when they are missing, because a rule may be meant to detect that. It is safe for concurrent use.
 type namedTargets struct {
 	changed chan struct{} // signals a change of names
 
 	mu    sync.Mutex
-	names []string // sorted
+	names []string // the targets' names, sorted
 }
 
 func newNamedTargets() *namedTargets { return &namedTargets{changed: make(chan struct{}, 1)} }
@@ -40,7 +40,7 @@ func (n *namedTargets) setReaders(readers []*reflexes.Rule, _ bool) {
 	}
 }
 
-// currentNames returns the sorted names of the targets that rules name. The caller must not modify them.
+// currentNames returns the sorted names of the targets that rules refer to explicitly. The caller must not modify them.
 func (n *namedTargets) currentNames() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

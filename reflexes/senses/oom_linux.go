@@ -28,27 +28,27 @@ type OOM struct {
 	cfg OOMConfig
 
 	// These fields are kept between calls of Run.
-	nextLogSeq      uint64                // the sequence number of the next message in the kernel's log
-	copies          map[string]*copyKills // by copy
-	hostKills       int64                 // kills since the sense first ran
-	lastHostReading int64                 // last reading of the kernel's counter; -1 before the first
+	nextLogSeq      uint64                       // the sequence number of the next message in the kernel's log
+	copies          map[string]*copyOOMKillCount // OOM kill counts, keyed by copy id
+	hostKills       int64                        // kills since the sense first ran
+	lastHostReading int64                        // last reading of the kernel's counter; -1 before the first
 }
 
-// copyKills counts the OOM kills of one copy, across changes of its control group.
-type copyKills struct {
+// copyOOMKillCount counts the OOM kills of one copy, across changes of its control group.
+type copyOOMKillCount struct {
 	kills int64
-	noted int64  // how many of the kills were recorded in Copies
+	noted int64  // how many of the kills have been passed on to Copies.recordKill
 	group uint64 // the inode of the cgroup whose counter was read last; 0 if none was
-	last  int64  // last reading of that counter
+	last  int64  // the last value read from the cgroup's OOM kill counter
 }
 
 // applyReading applies a reading of a cgroup's kill counter, and reports whether the copy's count rose.
-func (k *copyKills) applyReading(group uint64, n int64) (rose bool) {
+func (k *copyOOMKillCount) applyReading(group uint64, n int64) (rose bool) {
 	before := k.kills
 	switch {
 	case k.group == group:
 		k.kills += max(0, n-k.last)
-	case k.group != 0: // a new group: all its kills are new
+	case k.group != 0: // the copy has a new cgroup, so none of its kills has been counted yet
 		k.kills += n
 	}
 	k.group, k.last = group, n
@@ -62,7 +62,7 @@ func NewOOM(cfg OOMConfig) (*OOM, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of OOM kills: %w", err)
 	}
-	return &OOM{cfg: cfg, copies: map[string]*copyKills{}, lastHostReading: -1}, nil
+	return &OOM{cfg: cfg, copies: map[string]*copyOOMKillCount{}, lastHostReading: -1}, nil
 }
 
 // Name implements Sense.
@@ -83,7 +83,7 @@ func (o *OOM) reset() {
 
 // Run implements Sense.
 func (o *OOM) Run(ctx context.Context, emit Emit) error {
-	r := &oomRun{o: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{o: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
 	var err error
 	if r.watch, err = newOOMWatch(r.queue, o.cfg.Logger); err != nil {
 		return err
@@ -117,21 +117,21 @@ func (o *OOM) Run(ctx context.Context, emit Emit) error {
 	return r.watchOOMKills(ctx)
 }
 
-// oomRun holds the state of one call of OOM.Run. Only its loop method uses that state.
-type oomRun struct {
+// oomMonitorState holds the state of one call of OOM.Run. Only the goroutine that runs watchOOMKills uses that state.
+type oomMonitorState struct {
 	o            *OOM
 	emit         Emit
 	queue        *oomQueue
 	watch        *oomWatch
 	tracker      *copyTracker[*oomCounter]
-	victims      map[int]string  // by pid: the cgroups of the victims that the kernel's log has announced
+	victims      map[int]string  // cgroup directory, by pid, of each process that the OOM killer has chosen to kill
 	reported     map[string]bool // the copies whose count was reported
 	reportedHost bool
 }
 
-// The kernel signals a lack of memory just before it counts the OOM kill, so the counter is polled after a signal.
-// These constants set how long and how often. Cgroup v1 signals only kills and counts most of them at once, so it is
-// polled faster at first.
+// The kernel signals a lack of memory just before it counts the OOM kill, so the kill counter is polled after a signal.
+// These constants set how long and how often. With cgroup v1 a signal always means a kill, which is usually counted at once,
+// so polling is faster at first.
 const (
 	killPollTime         = 250 * time.Millisecond
 	killPollInterval     = 2 * time.Millisecond
@@ -139,7 +139,7 @@ const (
 	fastKillPollInterval = 250 * time.Microsecond
 )
 
-func (r *oomRun) watchOOMKills(ctx context.Context) error {
+func (r *oomMonitorState) watchOOMKills(ctx context.Context) error {
 	poll := time.NewTicker(groupLookupInterval)
 	defer poll.Stop()
 	for all := true; ; {
@@ -152,8 +152,8 @@ func (r *oomRun) watchOOMKills(ctx context.Context) error {
 		for _, v := range batch.victims {
 			r.applyVictimMessage(v)
 		}
-		nextPoll := r.readCounters(all, batch) // must run before refresh closes any cgroup's files
-		if len(r.tracker.facts) > 0 {          // emit kills at once, because the rest is slow
+		nextPoll := r.readCounters(all, batch) // must run before tracker.refresh, which may close a cgroup's files
+		if len(r.tracker.facts) > 0 {          // emit the kills now, because the remaining steps of the loop are slow
 			r.emit(r.tracker.facts)
 			r.tracker.facts = r.tracker.facts[:0]
 		}
@@ -184,7 +184,7 @@ func (r *oomRun) watchOOMKills(ctx context.Context) error {
 
 // readCounters reads the kill counters of the cgroups that have signalled, or of all cgroups, and reports increases. If a
 // kill is still expected, it returns the delay until the next poll.
-func (r *oomRun) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
+func (r *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
 	now := r.o.cfg.Now()
 	for _, c := range r.tracker.copies {
 		f := c.files
@@ -201,7 +201,7 @@ func (r *oomRun) readCounters(all bool, batch oomBatch) (nextPoll time.Duration)
 
 		rose, err := r.readCounter(c)
 		if err != nil { // the group is gone, perhaps before its last kill was read
-			if r.addUnreadKills(c) {
+			if r.addKillsSeenOnlyInLog(c) {
 				r.reportKillCount(c.copy.ID, now)
 			}
 			r.tracker.drop(c)
@@ -219,7 +219,7 @@ func (r *oomRun) readCounters(all bool, batch oomBatch) (nextPoll time.Duration)
 	return nextPoll
 }
 
-func (r *oomRun) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error) {
+func (r *oomMonitorState) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error) {
 	n, err := c.files.read(r.o.cfg.Now())
 	if err != nil {
 		return false, err
@@ -231,9 +231,9 @@ func (r *oomRun) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error)
 	return rose, nil
 }
 
-// addUnreadKills adds the kills that the kernel's log showed, but that were not read from a cgroup's counter before the cgroup
+// addKillsSeenOnlyInLog adds the kills that the kernel's log showed, but that were not read from a cgroup's counter before the cgroup
 // vanished.
-func (r *oomRun) addUnreadKills(c *trackedCopy[*oomCounter]) (rose bool) {
+func (r *oomMonitorState) addKillsSeenOnlyInLog(c *trackedCopy[*oomCounter]) (rose bool) {
 	rest := max(0, c.files.logged-c.files.counted)
 	r.killsOf(c.copy.ID).kills += rest
 	return rest > 0
@@ -241,7 +241,7 @@ func (r *oomRun) addUnreadKills(c *trackedCopy[*oomCounter]) (rose bool) {
 
 // reportNewCopies reports the kill counts of new copies, and withdraws those of removed copies. A copy whose process has exited
 // keeps its count.
-func (r *oomRun) reportNewCopies() {
+func (r *oomMonitorState) reportNewCopies() {
 	for id := range r.reported {
 		if r.tracker.copies[id] == nil {
 			r.tracker.facts = appendUnknown(r.tracker.facts, reflexes.CopyTarget(id), r.o.cfg.Now(), reflexes.OOMCount)
@@ -267,19 +267,19 @@ func (r *oomRun) reportNewCopies() {
 }
 
 // killsOf returns the kill count of a copy, and creates it if needed.
-func (r *oomRun) killsOf(copyID string) *copyKills {
+func (r *oomMonitorState) killsOf(copyID string) *copyOOMKillCount {
 	k := r.o.copies[copyID]
 	if k == nil {
-		if len(r.o.copies) >= maxFacts { // drop the entries of copies that are long gone
+		if len(r.o.copies) >= maxFacts { // bound the map, which has filled up with copies that are long gone
 			clear(r.o.copies)
 		}
-		k = &copyKills{}
+		k = &copyOOMKillCount{}
 		r.o.copies[copyID] = k
 	}
 	return k
 }
 
-func (r *oomRun) reportKillCount(copyID string, at reflexes.Boot) {
+func (r *oomMonitorState) reportKillCount(copyID string, at reflexes.Boot) {
 	r.reported[copyID] = true
 	if r.killsOf(copyID).kills > r.killsOf(copyID).noted {
 		r.killsOf(copyID).noted = r.killsOf(copyID).kills
@@ -289,7 +289,7 @@ func (r *oomRun) reportKillCount(copyID string, at reflexes.Boot) {
 }
 
 // applyVictimMessage applies one message of the kernel's log about an OOM victim.
-func (r *oomRun) applyVictimMessage(k oomVictim) {
+func (r *oomMonitorState) applyVictimMessage(k oomVictim) {
 	if !k.killed {
 		if len(r.victims) < maxVictims {
 			r.victims[k.pid] = k.v2
@@ -306,7 +306,7 @@ func (r *oomRun) applyVictimMessage(k oomVictim) {
 		switch {
 		case c.copy.PID != k.pid && (v2 == "" || c.dirs.v2 != v2):
 			continue
-		case c.files != nil: // the copy has a cgroup counter, which is read next
+		case c.files != nil: // the copy has a cgroup kill counter, so leave the counting to readCounters
 			if c.files.logged++; c.files.logged > c.files.counted {
 				c.files.signalledAt = r.o.cfg.Now()
 			}
@@ -319,7 +319,7 @@ func (r *oomRun) applyVictimMessage(k oomVictim) {
 }
 
 // reportHostKills reports the kills on the host since the sense first ran.
-func (r *oomRun) reportHostKills() {
+func (r *oomMonitorState) reportHostKills() {
 	text, err := os.ReadFile(r.o.cfg.Proc + "/vmstat")
 	count, ok := procfs.Field(text, "oom_kill")
 	if err != nil || !ok {

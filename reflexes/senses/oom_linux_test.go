@@ -178,7 +178,7 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Boot { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))
 	c := must[*oomCounter](t)(w.open(Copy{}, cgroupDirs{v2: dir}))
 	defer c.close()
-	r := &oomRun{o: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
+	r := &oomMonitorState{o: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
 	if _, err := c.read(now); err != nil { // the initial reading
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 }
 
 func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
-	var k copyKills
+	var k copyOOMKillCount
 	for _, c := range []struct {
 		group uint64
 		n     int64
@@ -215,7 +215,7 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 		{12, 10, 8},
 	} {
 		if c.group == 0 {
-			(&OOM{copies: map[string]*copyKills{"web/1": &k}}).reset()
+			(&OOM{copies: map[string]*copyOOMKillCount{"web/1": &k}}).reset()
 			continue
 		}
 		if k.applyReading(c.group, c.n); k.kills != c.want {
@@ -227,7 +227,7 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 func TestVictimsOfTheLog(t *testing.T) {
 	news := newOOMQueue()
 	news.cgroupOf = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
-	r := &oomRun{o: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewCopies()}}, copies: map[string]*copyKills{}}, victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{o: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}
 	counter := &oomCounter{signalledAt: -killPollTime}
 	r.tracker = &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{
 		"web/1": {copy: Copy{ID: "web/1", PID: 40}, dirs: cgroupDirs{v2: "/v2/web1"}},
@@ -257,11 +257,11 @@ func TestVictimsOfTheLog(t *testing.T) {
 	if counter.logged != 1 || counter.signalledAt < 0 {
 		t.Errorf("a kill of which the log told before the counter does not have it read: %+v", counter)
 	}
-	if db := r.tracker.copies["db/1"]; !r.addUnreadKills(db) || r.o.copies["db/1"].kills != 1 {
+	if db := r.tracker.copies["db/1"]; !r.addKillsSeenOnlyInLog(db) || r.o.copies["db/1"].kills != 1 {
 		t.Error("a group that went away before its counter was read has its kill forgotten")
 	}
 	counter.counted = 1
-	if r.addUnreadKills(r.tracker.copies["db/1"]) {
+	if r.addKillsSeenOnlyInLog(r.tracker.copies["db/1"]) {
 		t.Error("a kill that was read is counted twice")
 	}
 	for range 2 * maxVictims {

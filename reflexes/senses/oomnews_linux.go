@@ -14,7 +14,7 @@ type oomVictim struct {
 	killed bool
 }
 
-// oomBatch holds the notifications since the last take.
+// oomBatch holds the OOM notifications that have arrived since the last call of oomQueue.take.
 type oomBatch struct {
 	victims   []oomVictim
 	missed    bool                 // some log messages or victims were lost
@@ -22,7 +22,7 @@ type oomBatch struct {
 	watches   map[int32]bool       // the inotify watches that have fired
 }
 
-// oomQueue passes OOM notifications from the goroutines that wait for them to oomRun.loop.
+// oomQueue passes OOM notifications from the goroutines that wait for them to oomMonitorState.watchOOMKills.
 type oomQueue struct {
 	wake     chan struct{}
 	cgroupOf func(pid int) string // returns a process's cgroup directory; set before the log is read
@@ -48,7 +48,8 @@ func (n *oomQueue) add(do func(b *oomBatch)) {
 	}
 }
 
-// maxVictims limits the queue of OOM victims. The counters of the cgroups and the host still include further kills.
+// maxVictims limits the queue of OOM victims. Kills beyond the limit still show in the kernel's counters for the cgroups and
+// the host.
 const maxVictims = 1024
 
 // handleLogMessage queues the victim if a message of the kernel's log is about an OOM kill.

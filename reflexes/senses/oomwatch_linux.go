@@ -17,12 +17,13 @@ import (
 // oomCounter reads the kernel's count of OOM kills in one memory cgroup.
 type oomCounter struct {
 	file        *procfs.File
-	group       uint64        // the inode of the counter's file, which no other cgroup gets
+	group       uint64        // identifies the cgroup: the inode number of the counter's file
 	signalledAt reflexes.Boot // when the cgroup last signalled a lack of memory
 	oomEvents   uint64        // cgroup v2: how often the cgroup has run out of memory
 	wasRead     bool          // the counter has been read at least once
 
-	// Kills since the counter was opened, according to the counter and to the kernel's log.
+	// Number of OOM kills since the counter was opened, as read from the counter (counted) and as seen in the kernel's log
+	// (logged).
 	counted, logged int64
 
 	owner   *oomWatch
@@ -67,7 +68,7 @@ func (w *oomWatch) readInotify() {
 			}
 		})
 		if err != nil {
-			return // closed; after any other error the counters are still polled
+			return // normally the watcher was closed; after any other error, polling still finds kills
 		}
 	}
 }
@@ -151,14 +152,15 @@ func (c *oomCounter) listen() {
 	var b [8]byte
 	for {
 		if _, err := c.eventfd.Read(b[:]); err != nil {
-			return // closed
+			return // the eventfd was closed
 		}
 		c.owner.queue.add(func(b *oomBatch) { b.signalled[c] = true })
 	}
 }
 
-// read returns the kills since the cgroup was created. For v2 it also checks whether the cgroup has run out of memory,
-// because inotify fires whenever the cgroup is at its limit, which may be constantly.
+// read returns the number of OOM kills since the cgroup was created. For cgroup v2 it also reads the "oom" counter, to see
+// whether the cgroup has really run out of memory. An inotify event does not prove that: it comes whenever the cgroup is at
+// its limit, which may be constantly.
 func (c *oomCounter) read(now reflexes.Boot) (int64, error) {
 	text, err := c.file.Read()
 	if err != nil {

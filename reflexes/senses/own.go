@@ -17,7 +17,7 @@ type Targeted interface {
 	Target() reflexes.Target
 }
 
-// OwnConfig configures an Own.
+// OwnConfig configures an Own, which runs the user-declared senses.
 type OwnConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -25,9 +25,9 @@ type OwnConfig struct {
 	Logger *slog.Logger
 }
 
-// Own combines the user-declared senses into one Sense, so that they can change while a Set runs. Each of them fails
-// independently. Because they all share the same variables, a sense runs only if a rule is about its target or Request
-// names it. All of them run while something other than a rule reads those variables.
+// Own combines the user-declared senses into one Sense, so that they can be replaced while a Set runs. Each of them fails
+// independently. They all report the same variables, so demand is decided by target: a sense runs if a rule selects its
+// target, or if it was named in Own.Request. All of them run while something other than a rule reads those variables.
 type Own struct {
 	cfg OwnConfig
 
@@ -35,11 +35,11 @@ type Own struct {
 	list           []Targeted
 	readers        []*reflexes.Rule
 	otherReaders   bool
-	requestedNames []string      // the senses that run on request; see Request
+	requestedNames []string      // names of the senses to run even if no rule reads them; set by Own.Request
 	changed        chan struct{} // closed when the wanted senses may have changed
 }
 
-// NewOwn returns an Own without senses.
+// NewOwn returns an empty collection of user-declared senses.
 func NewOwn(cfg OwnConfig) (*Own, error) {
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the senses of users: %w", errNoClock)
@@ -157,7 +157,7 @@ func (o *Own) startSense(ctx context.Context, s Targeted, emit Emit) (end func()
 	ctx, cancel := context.WithCancel(ctx)
 	k := senseRunner{
 		sense: s, log: o.cfg.Logger, emit: emit,
-		demand:   func() (bool, <-chan struct{}) { return true, nil }, // an unwanted sense is cancelled instead
+		demand:   func() (bool, <-chan struct{}) { return true, nil }, // always wanted: Own.Run stops a sense by cancelling its context
 		setState: func(State, string) {},
 		forget:   func() { emit(appendUnknown(nil, s.Target(), o.cfg.Now(), nonEventVars(s.Vars())...)) },
 	}

@@ -23,9 +23,9 @@ type PressureConfig struct {
 	Now Clock
 	// Dir holds the files cpu, memory and io. Default: /proc/pressure.
 	Dir string
-	// Interval is the time between two reads under pressure, or at all times if the kernel refuses triggers. Default:
-	// 40 ms. An action is due within 60 ms of a crossed threshold, and the default leaves 15 ms for it on a loaded
-	// host.
+	// Interval is the time between two reads under pressure, or at all times if the kernel refuses PSI triggers. Default: 40
+	// ms. A rule must act within 60 ms after a threshold is crossed; on a loaded host, the default leaves 15 ms of that for
+	// the action.
 	Interval time.Duration
 	// Refresh is how often an unchanged value is reported. It is also the time between two reads while there is no
 	// pressure. Default: 500 ms.
@@ -60,7 +60,7 @@ func (c *PressureConfig) validate() error {
 // memory, or for a disk.
 type Pressure struct {
 	cfg         PressureConfig
-	slowPolling atomic.Bool   // no rule reads the pressure, so a read every Refresh is enough
+	slowPolling atomic.Bool   // no rule reads the pressure, so one read per cfg.Refresh is enough
 	changed     chan struct{} // signals a change of slowPolling
 }
 
@@ -77,7 +77,7 @@ var hostPressure = []struct {
 	file                         string
 	some1, some10, full1, full10 reflexes.VarID
 }{
-	{"cpu", reflexes.HostPSICPUSome1s, reflexes.HostPSICPUSome10s, 0, 0}, // all tasks of a host never wait for a core at once
+	{"cpu", reflexes.HostPSICPUSome1s, reflexes.HostPSICPUSome10s, 0, 0}, // no "full" variables: a host's tasks never all wait for a core at once
 	{"memory", reflexes.HostPSIMemorySome1s, reflexes.HostPSIMemorySome10s, reflexes.HostPSIMemoryFull1s, reflexes.HostPSIMemoryFull10s},
 	{"io", reflexes.HostPSIIOSome1s, reflexes.HostPSIIOSome10s, reflexes.HostPSIIOFull1s, reflexes.HostPSIIOFull10s},
 }
@@ -134,8 +134,8 @@ const (
 	slowPollAfter = 1500 * time.Millisecond
 )
 
-// pollPressure reads the pressure every Interval. If wake is not nil, it reads that often only under pressure, which wake
-// signals, and otherwise every Refresh.
+// pollPressure reads the pressure at intervals of cfg.Interval. If the kernel's triggers are available (wake is not nil), it
+// reads that often only after they have signalled pressure, and otherwise at intervals of cfg.Refresh.
 func (p *Pressure) pollPressure(ctx context.Context, g *pressureGauge, wake <-chan struct{}, emit Emit) error {
 	tick := time.NewTimer(time.Hour)
 	defer tick.Stop()
@@ -157,7 +157,7 @@ func (p *Pressure) pollPressure(ctx context.Context, g *pressureGauge, wake <-ch
 		case <-tick.C:
 		case <-p.changed:
 		case _, ok := <-wake:
-			if g.pressuredAt = p.cfg.Now(); !ok { // the triggers have ended
+			if g.pressuredAt = p.cfg.Now(); !ok { // the kernel's triggers no longer work, so fall back to plain polling
 				wake = nil
 			}
 		}
@@ -217,8 +217,8 @@ type pressureRatio struct {
 	known      bool
 }
 
-// add takes ownership of a pressure file, and reports it as the given variables for the last second and the last ten
-// seconds. A variable that is 0 is not reported.
+// add takes ownership of a pressure file. The last four arguments are the variables under which to report its "some" and
+// "full" ratios, over one and ten seconds. Pass 0 for a ratio that is not to be reported.
 func (g *pressureGauge) add(f *procfs.File, t reflexes.Target, step time.Duration, some1, some10, full1, full10 reflexes.VarID) {
 	m := &pressureMeter{file: f, target: t}
 	for _, r := range []struct {
@@ -227,8 +227,8 @@ func (g *pressureGauge) add(f *procfs.File, t reflexes.Target, step time.Duratio
 		span time.Duration
 	}{{some1, false, time.Second}, {some10, false, 10 * time.Second}, {full1, true, time.Second}, {full10, true, 10 * time.Second}} {
 		if r.id != 0 {
-			// The window is precise to a twentieth of its span. Its step is halved because read times jitter: with a
-			// whole step, often only every second reading would be kept.
+			// Keep about one reading per twentieth of the span. The minimum distance between readings is half of that,
+			// because read times jitter: with the full distance, often only every second reading would be kept.
 			m.ratios = append(m.ratios, pressureRatio{id: r.id, full: r.full, window: newCounterWindow(r.span, max(step, r.span/20)/2)})
 		}
 	}
@@ -270,7 +270,7 @@ func (g *pressureGauge) read(m *pressureMeter) error {
 			}
 			total = p.Full
 		}
-		v, ok := r.window.ratio(at, total)
+		v, ok := r.window.recordAndGetTimeFraction(at, total)
 		if ok && r.window.span == time.Second && v > normalPressure {
 			g.pressuredAt = at
 		}
@@ -288,7 +288,7 @@ const ratioResolution = 0.001
 
 // shouldReport reports whether a value has changed enough, or is old enough, to be reported now.
 func (r *pressureRatio) shouldReport(v float64, at reflexes.Boot, refresh time.Duration) bool {
-	// A refresh that is almost due is done now, because the next read would be too late.
+	// Repeat an unchanged value slightly before the refresh interval is over, because the next read would be too late.
 	return !r.known || math.Abs(v-r.reported) >= ratioResolution || at-r.reportedAt >= refresh-refresh/10 ||
 		(v == 0) != (r.reported == 0) || (v == 1) != (r.reported == 1)
 }

@@ -67,11 +67,11 @@ func (k *senseRunner) run(ctx context.Context) {
 	}
 }
 
-// resettable is a sense that detects changes between its runs by comparing with the previous state. Such a comparison
-// is correct after a failure, but must be reset after an idle period.
+// resettable is a sense that, when it restarts, reports what has changed since its previous run. That is right after a
+// failure. After a time in which nobody needed the sense, it must be reset, so that old changes are not reported.
 type resettable interface {
-	// reset drops the baseline of the comparison and keeps the counters. It is not called
-	// while the sense runs.
+	// reset forgets the previous state with which the sense compares, but keeps its counters. It is not called while the
+	// sense runs.
 	reset()
 }
 
@@ -82,8 +82,9 @@ func resetSense(s Sense) {
 	}
 }
 
-// runWhileWanted runs the sense until it fails or is no longer wanted; only a failure is an error. ranLong reports
-// whether the sense worked for maxRetryDelay. If isRetry is set, that recovery is logged.
+// runWhileWanted runs the sense until it fails or is no longer wanted; only a failure is an error. ranLong reports whether
+// the sense worked for at least maxRetryDelay. If this run follows a failure (isRetry), reaching that time is logged as a
+// recovery.
 func (k *senseRunner) runWhileWanted(ctx context.Context, isRetry bool) (ranLong bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup

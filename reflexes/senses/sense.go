@@ -36,7 +36,7 @@ var errNoClock = errors.New("needs the boot clock (Now)")
 // more than most reads.
 func pollEvery(ctx context.Context, now Clock, interval time.Duration, read func() error) error {
 	wait := untilNextTick(now(), interval)
-	if wait < interval/2 { // a rate over a very short time is meaningless
+	if wait < interval/2 { // skip a first tick that is too close: a rate over so short a time is meaningless
 		wait += interval
 	}
 	tick := time.NewTimer(wait)

@@ -16,7 +16,7 @@ import (
 
 // The limits and retry delays of a Set.
 const (
-	maxFacts        = 8192 // the most facts that one sense may have known at once
+	maxFacts        = 8192 // maximum number of current values that one sense may report
 	firstRetryDelay = time.Second
 	maxRetryDelay   = time.Minute
 )
@@ -27,8 +27,7 @@ type Config struct {
 	Senses []Sense
 	// Now is the boot clock; required.
 	Now Clock
-	// Logger logs the first of a sense's failures in a row, and its recovery after a minute.
-	// Default: discard.
+	// Logger logs when a sense begins to fail, and when it has worked again for a minute. Default: discard.
 	Logger *slog.Logger
 }
 
@@ -67,7 +66,7 @@ type senseJob struct {
 
 	mu      sync.Mutex
 	wanted  bool
-	changed chan struct{} // closed when wanted changes
+	changed chan struct{} // closed, and replaced, when the field wanted changes
 	state   State
 	reason  string
 	since   reflexes.Boot
@@ -107,9 +106,9 @@ func New(cfg Config) (*Set, error) {
 	return s, nil
 }
 
-// NeedFor declares which variables are needed: those that rules read, and vars. Only rules justify expensive fast
-// polling. A sense with no needed variable stops, and its facts become Unknown. A windowed count also needs its
-// counter, and exit.oom needs oom.count. NeedFor may be called before Run.
+// NeedFor declares which variables are needed: those that the rules read, and the extra ones in vars. Senses poll at their
+// expensive fast rate only for rules. A sense with no needed variable stops, and its values become unknown. Dependencies are
+// added: a windowed count needs its counter, and exit.oom needs oom.count. NeedFor may be called before Run.
 func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	reads := make([]map[reflexes.VarID]bool, len(rules))
 	for i, r := range rules {
@@ -120,11 +119,11 @@ func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	for _, j := range s.jobs {
 		var readers []*reflexes.Rule
 		for i, r := range rules {
-			if providesAny(j.sense, reads[i]) {
+			if senseProvidesAnyVar(j.sense, reads[i]) {
 				readers = append(readers, r)
 			}
 		}
-		others := providesAny(j.sense, otherVars)
+		others := senseProvidesAnyVar(j.sense, otherVars)
 		if a, ok := j.sense.(readerAware); ok {
 			a.setReaders(readers, others)
 		}
@@ -133,8 +132,8 @@ func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	}
 }
 
-// readerAware is a sense that adapts to who reads its variables. setReaders receives the rules that do, and whether
-// anything else does. It may be called at any time.
+// readerAware is a sense that adapts to the readers of its variables. setReaders receives the rules that read them, and
+// whether there are any other readers. It may be called at any time.
 type readerAware interface {
 	setReaders(readers []*reflexes.Rule, others bool)
 }
@@ -154,15 +153,15 @@ func withDependencies(vars []reflexes.VarID) map[reflexes.VarID]bool {
 	return need
 }
 
-func providesAny(s Sense, need map[reflexes.VarID]bool) bool {
+func senseProvidesAnyVar(s Sense, need map[reflexes.VarID]bool) bool {
 	return slices.ContainsFunc(s.Vars(), func(id reflexes.VarID) bool { return need[id] })
 }
 
 // Ready signals that there are facts to take.
 func (s *Set) Ready() <-chan struct{} { return s.box.ready }
 
-// Take appends the facts since the last Take to the slice, oldest first and merged as reflexes.Inbox merges them. A
-// fact without a value makes its variable Unknown.
+// Take appends the facts that have arrived since its last call to the slice, oldest first. Repeated values are merged; see
+// reflexes.Inbox. A fact without a value means that its variable is now unknown.
 func (s *Set) Take(to []reflexes.Fact) []reflexes.Fact { return s.box.take(to) }
 
 // Offer adds facts that come from outside the senses, such as exits, check results and the states of other hosts. It

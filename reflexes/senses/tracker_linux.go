@@ -33,7 +33,7 @@ type copyTracker[F openCopyFiles] struct {
 type trackedCopy[F openCopyFiles] struct {
 	copy  Copy
 	dirs  cgroupDirs
-	files F // the zero value if the copy does not run
+	files F // the sense's open files for the copy; the zero value if the copy does not run
 }
 
 func newCopyTracker[F openCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDirs) (F, error), vars []reflexes.VarID) (*copyTracker[F], error) {
@@ -44,8 +44,8 @@ func newCopyTracker[F openCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDir
 	return &copyTracker[F]{cfg: cfg, finder: finder, open: open, vars: vars, copies: map[string]*trackedCopy[F]{}}, nil
 }
 
-// refresh updates the tracked copies if their list has changed or groupLookupInterval has passed. It appends a fact
-// without a value to t.facts for each variable that it withdraws.
+// refresh updates the tracked copies if their list has changed or groupLookupInterval has passed. For a copy that has ended
+// or changed, it appends facts to t.facts that make the copy's variables unknown.
 func (t *copyTracker[F]) refresh() {
 	now := t.cfg.Now()
 	select {

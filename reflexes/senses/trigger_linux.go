@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pressureTriggers waits for the kernel's pressure (PSI) triggers. It blocks one thread, because the Go runtime's poller does
-// not wait for POLLPRI, and another poller in between would consume the event.
+// pressureTriggers waits for the kernel's pressure (PSI) triggers. It blocks a thread in poll(2), because the Go runtime's
+// poller does not wait for POLLPRI. Nesting another poller inside Go's would not help, because that would consume the event.
 type pressureTriggers struct {
 	files []int
 	stop  int // eventfd that ends the wait; -1 before start
@@ -71,7 +71,7 @@ func (t *pressureTriggers) wait() {
 // close stops the wait and removes the triggers. It may be called at any time, but only once.
 func (t *pressureTriggers) close() {
 	if t.stop >= 0 {
-		_, _ = unix.Write(t.stop, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // non-zero in either byte order
+		_, _ = unix.Write(t.stop, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // wake the eventfd; this value is non-zero in either byte order
 		t.wg.Wait()
 		unix.Close(t.stop)
 	}

@@ -27,12 +27,12 @@ type UnitsConfig struct {
 	Logger *slog.Logger
 }
 
-// Units reports the state of systemd's units on each change. An installed unit that a
-// rule names counts as inactive while it is not loaded.
+// Units reports the state of systemd's units on each change. If a rule refers by name to a unit that is installed but not
+// loaded, that unit is reported as inactive.
 type Units struct {
 	*namedTargets
 	cfg   UnitsConfig
-	table *unitTable // owned by Run
+	table *unitTable // last known state of the units; accessed only by Run
 }
 
 // NewUnits returns a sense that reports the states of systemd's units.
@@ -73,7 +73,7 @@ func (u *Units) run(ctx context.Context, emit Emit) error {
 		return err
 	}
 	defer conn.Close()
-	r := &unitsRun{Units: u, conn: conn, emit: emit}
+	r := &unitWatchState{Units: u, conn: conn, emit: emit}
 	u.table.markUnreported()
 	if err := conn.Greet(ctx); err != nil {
 		return err
@@ -88,8 +88,8 @@ func (u *Units) connect(ctx context.Context) (pid1.Conn, error) {
 	return pid1.Dial(ctx, u.cfg.Socket)
 }
 
-// unitsRun holds the state of one connection to systemd.
-type unitsRun struct {
+// unitWatchState holds the state of one connection to systemd.
+type unitWatchState struct {
 	*Units
 	conn  pid1.Conn
 	emit  Emit
@@ -102,7 +102,7 @@ type unitsRun struct {
 
 var errConnectionDropped = errors.New("systemd has dropped the connection")
 
-func (r *unitsRun) watchUnits(ctx context.Context) error {
+func (r *unitWatchState) watchUnits(ctx context.Context) error {
 	relist := time.NewTicker(r.cfg.Relist)
 	defer relist.Stop()
 	r.listTimer, r.listScheduled = time.NewTimer(0), true
@@ -134,13 +134,13 @@ func (r *unitsRun) watchUnits(ctx context.Context) error {
 }
 
 // handleSignal handles a D-Bus signal of systemd, and schedules a listing if the signal requires one.
-func (r *unitsRun) handleSignal(s *dbus.Signal) {
+func (r *unitWatchState) handleSignal(s *dbus.Signal) {
 	if r.applySignal(s) {
 		r.scheduleUnitListing()
 	}
 }
 
-func (r *unitsRun) scheduleUnitListing() {
+func (r *unitWatchState) scheduleUnitListing() {
 	if !r.listScheduled {
 		r.listScheduled = true
 		r.listTimer.Reset(relistDelay)
@@ -149,7 +149,7 @@ func (r *unitsRun) scheduleUnitListing() {
 
 // applySignal emits the change that a D-Bus signal reports, and returns whether all units must be listed. UnitRemoved
 // requires a listing, because systemd also sends it during a reload.
-func (r *unitsRun) applySignal(s *dbus.Signal) (list bool) {
+func (r *unitWatchState) applySignal(s *dbus.Signal) (list bool) {
 	switch s.Name {
 	case pid1.OfManager + "UnitRemoved":
 		return true
@@ -199,9 +199,9 @@ type unitRow struct {
 	JobPath                                         dbus.ObjectPath
 }
 
-// listUnits lists all units and compares them with the table. It first applies the signals that were sent before the
-// answer; otherwise a failure among them would count twice.
-func (r *unitsRun) listUnits(ctx context.Context) error {
+// listUnits lists all units and compares them with the table. It first applies the D-Bus signals that systemd sent before
+// its reply; otherwise a unit's failure that is in both would count twice.
+func (r *unitWatchState) listUnits(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
 	defer cancel()
 	var rows []unitRow
@@ -232,7 +232,7 @@ func (r *unitsRun) listUnits(ctx context.Context) error {
 		if !r.table.isUnlisted(name) {
 			continue
 		}
-		if loaded := r.primaryName(ctx, name); loaded != name && !r.table.isUnlisted(loaded) {
+		if loaded := r.resolveUnitAlias(ctx, name); loaded != name && !r.table.isUnlisted(loaded) {
 			r.aliases[loaded] = append(r.aliases[loaded], name)
 			active, sub := r.table.state(loaded)
 			r.facts = r.table.set(name, active, sub, at, r.facts)
@@ -249,9 +249,9 @@ func (r *unitsRun) listUnits(ctx context.Context) error {
 	return nil
 }
 
-// primaryName returns the primary name of the loaded unit that is also called name; ListUnits omits aliases. It returns
-// name if no such unit is loaded.
-func (r *unitsRun) primaryName(ctx context.Context, name string) string {
+// resolveUnitAlias resolves an alias to the primary name of the loaded unit, which is the only name that systemd's ListUnits
+// returns. If no such unit is loaded, it returns its argument.
+func (r *unitWatchState) resolveUnitAlias(ctx context.Context, name string) string {
 	var path dbus.ObjectPath
 	if err := r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path); err != nil {
 		return name
@@ -264,12 +264,13 @@ func (r *unitsRun) primaryName(ctx context.Context, name string) string {
 
 // isInstalled reports whether a unit is installed. It avoids loading the unit, because systemd would unload it again at
 // once and signal that.
-func (r *unitsRun) isInstalled(ctx context.Context, name string) bool {
+func (r *unitWatchState) isInstalled(ctx context.Context, name string) bool {
 	return r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Err == nil
 }
 
-// applySignalsBefore applies the queued signals that were sent before the given answer, and returns the later ones.
-func (r *unitsRun) applySignalsBefore(answer dbus.Sequence) (since []*dbus.Signal, err error) {
+// applySignalsBefore applies the queued D-Bus signals that systemd sent before the reply with the given sequence number, and
+// returns the later ones.
+func (r *unitWatchState) applySignalsBefore(answer dbus.Sequence) (since []*dbus.Signal, err error) {
 	end := &dbus.Signal{}
 	r.conn.Line.DeliverSignal("", "", end)
 	for s := range r.conn.Signals {
@@ -285,7 +286,7 @@ func (r *unitsRun) applySignalsBefore(answer dbus.Sequence) (since []*dbus.Signa
 	return nil, errConnectionDropped
 }
 
-func (r *unitsRun) emitFacts() {
+func (r *unitWatchState) emitFacts() {
 	if len(r.facts) > 0 {
 		r.emit(r.facts)
 	}

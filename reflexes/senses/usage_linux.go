@@ -88,18 +88,19 @@ func (u *Usage) Run(ctx context.Context, emit Emit) error {
 	})
 }
 
-// usageFiles holds the open files from which one copy's usage is read. All except stat may be nil.
+// usageFiles holds the open files from which one copy's usage is read. Only the stat file is always open; the others may be
+// nil.
 type usageFiles struct {
 	target      reflexes.Target
 	stat        *procfs.File // /proc/PID/stat of the copy's first process
 	memory      *procfs.File // the memory use of the copy's cgroup
-	memoryStat  *procfs.File // memory.stat of that cgroup
+	memoryStat  *procfs.File // memory.stat of the copy's cgroup
 	inactiveKey string       // the key of the reclaimable cache in memory.stat
 	cpu         *procfs.File
-	cpuKey      string // the key of the microseconds in cpu; "" if that file is a plain number of nanoseconds
+	cpuKey      string // key of the CPU microseconds in the cpu file; "" if it holds only nanoseconds (v1)
 	pids        *procfs.File
-	fds         int    // /proc/PID/fd
-	group       string // the copy's v2 cgroup, whose processes are added up if there is no memory file
+	fds         int    // descriptor of the directory /proc/PID/fd; -1 if it is not open
+	group       string // the copy's v2 cgroup; without a memory controller, its processes' memory is summed
 	window      *counterWindow
 }
 
@@ -115,30 +116,30 @@ func openUsage(proc string, c Copy, d cgroupDirs) (*usageFiles, error) {
 	}
 	u.openMemory(d)
 	u.openCPU(d)
-	if u.pids = openIn(d.v2, "pids.current"); u.pids == nil {
-		u.pids = openIn(d.pids, "pids.current")
+	if u.pids = openCgroupFileOrNil(d.v2, "pids.current"); u.pids == nil {
+		u.pids = openCgroupFileOrNil(d.pids, "pids.current")
 	}
 	return u, nil
 }
 
 func (u *usageFiles) openCPU(d cgroupDirs) {
-	if u.cpu, u.cpuKey = openIn(d.v2, "cpu.stat"), "usage_usec"; u.cpu == nil {
-		u.cpu, u.cpuKey = openIn(d.cpuacct, "cpuacct.usage"), ""
+	if u.cpu, u.cpuKey = openCgroupFileOrNil(d.v2, "cpu.stat"), "usage_usec"; u.cpu == nil {
+		u.cpu, u.cpuKey = openCgroupFileOrNil(d.cpuacct, "cpuacct.usage"), ""
 	}
 }
 
 func (u *usageFiles) openMemory(d cgroupDirs) {
-	if u.memory = openIn(d.v2, "memory.current"); u.memory != nil {
-		u.memoryStat, u.inactiveKey = openIn(d.v2, "memory.stat"), "inactive_file"
+	if u.memory = openCgroupFileOrNil(d.v2, "memory.current"); u.memory != nil {
+		u.memoryStat, u.inactiveKey = openCgroupFileOrNil(d.v2, "memory.stat"), "inactive_file"
 		return
 	}
-	if u.memory = openIn(d.memory, "memory.usage_in_bytes"); u.memory != nil {
-		u.memoryStat, u.inactiveKey = openIn(d.memory, "memory.stat"), "total_inactive_file"
+	if u.memory = openCgroupFileOrNil(d.memory, "memory.usage_in_bytes"); u.memory != nil {
+		u.memoryStat, u.inactiveKey = openCgroupFileOrNil(d.memory, "memory.stat"), "total_inactive_file"
 	}
 }
 
-// openIn opens a file in a cgroup's directory, or returns nil if there is none.
-func openIn(dir, name string) *procfs.File {
+// openCgroupFileOrNil opens a file in a cgroup's directory, or returns nil if there is none.
+func openCgroupFileOrNil(dir, name string) *procfs.File {
 	if dir == "" {
 		return nil
 	}
@@ -172,7 +173,7 @@ func (u *usageFiles) appendUsage(at reflexes.Boot, c Copy, to []reflexes.Fact) (
 		return to, os.ErrProcessDone
 	}
 
-	// The first process gives default figures. Those of the cgroup replace them where they exist.
+	// Start with the usage of the copy's first process, and replace each figure with that of the cgroup where it exists.
 	memory, cpu, pids := int64(p.Resident)*int64(os.Getpagesize()), p.CPU, int64(p.Threads)
 	if u.memory != nil {
 		if memory, err = u.cgroupMemory(); err != nil {

@@ -2,11 +2,11 @@ package senses
 
 import "time"
 
-// counterWindow keeps the readings of a counter over the last span, at most one per step, to compute the counter's growth. It
-// does no I/O. All times must come from one monotonic clock.
+// counterWindow keeps the recent readings of a counter, to compute its growth. The field span is how far back they reach,
+// and step is the minimum time between two of them. It does no I/O. All times must come from one monotonic clock.
 type counterWindow struct {
 	span, step time.Duration
-	ring       []counterReading // oldest at head
+	ring       []counterReading // ring buffer of n readings, the oldest at index head
 	head, n    int
 }
 
@@ -15,17 +15,18 @@ type counterReading struct {
 	value int64
 }
 
-// newCounterWindow returns a window that covers the last span, with a precision of one step.
+// newCounterWindow returns a window of the length span, which keeps at most one reading for each interval of the length
+// step.
 func newCounterWindow(span, step time.Duration) *counterWindow {
 	return &counterWindow{span: span, step: step, ring: make([]counterReading, int(span/step)+2)}
 }
 
-// add records a reading. It returns the growth since the newest reading that is at least a span old, and that
-// reading's age; ok is false if there is none. After a pause the growth covers the pause, because the kernel kept
-// counting.
+// add records a reading. It returns the counter's growth since the newest reading that is at least w.span old, and that
+// reading's age; ok is false if there is none. If readings were paused, the growth includes the pause, because the kernel
+// kept counting.
 func (w *counterWindow) add(at time.Duration, value int64) (grown int64, over time.Duration, ok bool) {
 	if w.n > 0 && at < w.readingAt(w.n-1).at {
-		w.n = 0 // the time went backwards, so it is from another clock
+		w.n = 0 // time went backwards, so drop the old readings: they are from another clock
 	}
 	for w.n > 1 && at-w.readingAt(1).at >= w.span {
 		w.head = (w.head + 1) % len(w.ring)
@@ -40,8 +41,8 @@ func (w *counterWindow) add(at time.Duration, value int64) (grown int64, over ti
 	return grown, over, ok
 }
 
-// growthSinceOldest returns how much the counter has grown since the oldest kept reading, and that reading's age, which is at most
-// about a span. ok is false if the age is less than least.
+// growthSinceOldest returns how much the counter has grown since the oldest kept reading, and that reading's age, which is
+// at most about w.span. ok is false if the age is below the given minimum.
 func (w *counterWindow) growthSinceOldest(at time.Duration, value int64, least time.Duration) (grown int64, over time.Duration, ok bool) {
 	if w.n == 0 {
 		return 0, 0, false
@@ -78,10 +79,10 @@ func (w *counterWindow) highest() (value int64) {
 // reset forgets all readings.
 func (w *counterWindow) reset() { w.n = 0 }
 
-// ratio records a reading of a counter of time, and returns the share of the last span by which it grew, from 0 to 1.
-// If the last reading before the span is older than the span's start, as after slow polling, the counter is assumed to
-// have grown evenly until the next reading.
-func (w *counterWindow) ratio(at time.Duration, total time.Duration) (float64, bool) {
+// recordAndGetTimeFraction records a reading of a counter that accumulates time, such as total stall time. It returns the counter's growth over
+// the window as a fraction of the window's length, from 0 to 1. If there is no reading at the exact start of the window, as
+// after slow polling, the value there is interpolated linearly.
+func (w *counterWindow) recordAndGetTimeFraction(at time.Duration, total time.Duration) (float64, bool) {
 	grown, over, ok := w.add(at, int64(total))
 	if grown < 0 { // the counter was reset or replaced
 		w.reset()

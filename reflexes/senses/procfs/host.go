@@ -11,7 +11,7 @@ import (
 // task waited for the resource, and Full the total time in which all tasks did.
 type Pressure struct {
 	Some, Full time.Duration
-	HasFull    bool // old kernels report no Full for the CPU
+	HasFull    bool // the file has a "full" line; old kernels have none for the CPU
 }
 
 // ParsePressure reads /proc/pressure/* or a cgroup's *.pressure.
@@ -117,7 +117,7 @@ func ParseCPU(b []byte) (CPU, error) {
 // Load holds /proc/loadavg: the number of running or waiting tasks, averaged over 1, 5 and 15 minutes.
 type Load struct {
 	One, Five, Fifteen float64
-	Running, Tasks     uint64 // the current numbers, not averages
+	Running, Tasks     uint64 // current number of runnable tasks, and of all tasks
 }
 
 // ParseLoad reads /proc/loadavg.

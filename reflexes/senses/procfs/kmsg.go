@@ -10,7 +10,7 @@ import (
 type Record struct {
 	Priority uint64 // the severity plus 8 times the facility
 	Seq      uint64 // rises by one from message to message
-	Text     []byte // first line; aliases the input
+	Text     []byte // the message's first line; shares memory with the parsed input
 }
 
 // FromKernel reports whether the kernel wrote the message, and not a program.
@@ -52,7 +52,7 @@ type Kill struct {
 // of the victim, with its cgroup, and then the kill itself. Older kernels write only the second.
 func ParseKill(text []byte) (Kill, bool) {
 	if rest, ok := bytes.CutPrefix(text, []byte("oom-kill:")); ok {
-		return parseVictimChoice(rest)
+		return parseOOMVictimMessage(rest)
 	}
 
 	const killed = "illed process " // the leading K is checked below
@@ -75,9 +75,9 @@ func ParseKill(text []byte) (Kill, bool) {
 	return k, true
 }
 
-// parseVictimChoice parses "constraint=…,nodemask=…,oom_memcg=/a,task_memcg=/a/b,task=name,pid=1,uid=0". Names may contain
+// parseOOMVictimMessage parses "constraint=…,nodemask=…,oom_memcg=/a,task_memcg=/a/b,task=name,pid=1,uid=0". Names may contain
 // commas and equals signs, so the pid is searched from the end, and the group is the text between task_memcg and task.
-func parseVictimChoice(b []byte) (Kill, bool) {
+func parseOOMVictimMessage(b []byte) (Kill, bool) {
 	k := Kill{Memcg: bytes.HasPrefix(b, []byte("constraint=CONSTRAINT_MEMCG"))}
 	i := bytes.LastIndex(b, []byte(",pid="))
 	if i < 0 {

@@ -18,8 +18,8 @@ type Process struct {
 	CPU      time.Duration // user and system time of the process itself
 	Reaped   time.Duration // user and system time of the children that the process has waited for
 	Threads  int
-	Start    uint64 // in ticks since boot
-	Resident uint64 // pages
+	Start    uint64 // start time of the process, in ticks since boot
+	Resident uint64 // resident memory, in pages
 }
 
 // Running reports whether the process is neither dead nor a zombie.
