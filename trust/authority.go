@@ -97,7 +97,7 @@ func (a Authority) Sign(csr []byte, host, role string) (certPEM []byte, err erro
 	}
 	now := time.Now()
 	if made := ca.NotBefore.Add(backdate); now.Before(made) {
-		now = made // this clock is behind: the certificate would expire too early
+		now = made // the local clock is behind the CA's creation; the certificate would expire too early
 	}
 	return a.sign(csr, host, role, now)
 }
@@ -128,15 +128,15 @@ func (a Authority) sign(csr []byte, host, role string, now time.Time) ([]byte, e
 	return signLeaf(tmpl, peer, public, ca, key)
 }
 
-// signLeaf fills in the holder's identity and key usages in tmpl, and signs the certificate for the key public with the
-// CA.
+// signLeaf fills in the peer's identity and key usages in tmpl, and has the CA sign the certificate for the given public
+// key.
 func signLeaf(tmpl *x509.Certificate, peer Peer, public crypto.PublicKey, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	usage, err := keyUsagesOf(peer.Role)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
 	tmpl.URIs = []*url.URL{peer.URI()}
-	// For verifiers that insist on a host name (curl); the mesh's hosts do not.
+	// Add a DNS name for clients that require one, such as curl. The mesh's hosts ignore it.
 	tmpl.DNSNames = []string{peer.Host}
 	tmpl.KeyUsage, tmpl.ExtKeyUsage = x509.KeyUsageDigitalSignature, usage
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca, public, key)

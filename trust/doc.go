@@ -5,10 +5,9 @@
 // [PeerOf] reads it. A new host gets its certificate with a token ([Token]) that pins the CA and carries a secret
 // ([Join], [ServeJoin]).
 //
-// All of a mesh's TCP traffic but that of NATS servers and gossip arrives on one port,
-// where [Mux] splits TLS 1.3 connections by ALPN: [ALPNRaftProved], [ALPNRaft], [ALPNH2],
-// [ALPNNATS], [ALPNKeys] and [ALPNJoin]. Mesh and role of the peer are checked inside the
-// handshake, before a byte of payload is read. Only [ALPNJoin] goes without a client certificate.
+// All of a mesh's TCP traffic, except that between NATS servers and that of gossip, arrives on one port. There [Mux] splits
+// TLS 1.3 connections by ALPN: [ALPNRaftProved], [ALPNRaft], [ALPNH2], [ALPNNATS], [ALPNKeys] and [ALPNJoin]. The peer's
+// mesh and role are checked inside the handshake, before any payload is read. Only [ALPNJoin] needs no client certificate.
 //
 // # Serving and calling HTTP
 //
@@ -26,17 +25,16 @@
 //	}
 //	go srv.Serve(mux.Listener(trust.ALPNH2)) // and: go mux.Run(ctx)
 //
-// A handler reads its caller with PeerOf(*r.TLS). Clients use
-// [Identity.HTTPTransport], which is an http.Transport whose DialTLSContext is
-// [Identity.Dial] with ForceAttemptHTTP2 set; host names in the URL are
-// addresses only, the certificate's URI is what is verified.
+// A handler identifies its caller with PeerOf(*r.TLS). Clients use [Identity.HTTPTransport], an http.Transport that connects
+// with [Identity.Dial] and speaks HTTP/2. The host in a URL is used only to connect; the server is verified by the URI in
+// its certificate.
 //
 // # Validity and clocks
 //
-// The certificate of a host lasts [HostLife], or [LongLife] if the host cannot renew it. From [Due] on, a holder of the
-// CA's key renews it for the same key ([Authority.Renew]), and [Identity.SetCertificate] puts it into every TLS
-// configuration of the identity.
+// The certificate of a host is valid for [HostLife], or for [LongLife] if the host cannot renew it. Once the time that [Due]
+// returns has come, a host that has the CA's key issues a new certificate for the same key ([Authority.Renew]).
+// [Identity.SetCertificate] then puts it into every TLS configuration of the identity.
 //
-// The start of validity is not enforced between hosts, because hosts without a battery-backed clock boot in the past.
-// Expiry is enforced, by [Identity.Now], on every protocol except [ALPNKeys].
+// A certificate's NotBefore time is not enforced between hosts, because a host without a battery-backed clock boots with a
+// date in the past. Expiry is checked against [Identity.Now], on every protocol except [ALPNKeys].
 package trust

@@ -47,7 +47,7 @@ type Identity struct {
 	peer    Peer
 	chain   tls.Certificate
 	anchor  trustAnchor
-	mutable *mutableIdentity // holds the latest version of cred and chain; see current
+	mutable *mutableIdentity // holds cred and chain as updated by renewals; read them through Identity.current
 }
 
 // NewIdentity validates credentials and returns their Identity. The key must match the certificate, and the certificate
@@ -88,10 +88,11 @@ func NewIdentity(c Credentials) (*Identity, error) {
 	}, nil
 }
 
-// checkLeaf verifies that this side's own certificate is signed by the CA and names exactly want. It ignores expiry: a
-// host with an expired certificate must still start, and it is up to the other hosts to refuse it.
+// checkLeaf verifies that this side's own certificate is signed by the CA, and names exactly the expected mesh, role and
+// host. It ignores expiry: a host with an expired certificate must still start, and it is up to the other hosts to refuse
+// it.
 func checkLeaf(trust trustAnchor, leaf *x509.Certificate, want Peer) error {
-	usage := x509.ExtKeyUsageClientAuth // agents have both, operators this one
+	usage := x509.ExtKeyUsageClientAuth // every role has client usage; only hosts also have server usage
 	if err := trust.verifyAt(leaf, usage, leaf.NotBefore); err != nil {
 		return err
 	}

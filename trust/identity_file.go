@@ -12,8 +12,8 @@ const (
 	// identityFile holds all of a host's credentials: one file, so that no crash
 	// can leave a key beside another key's certificate.
 	identityFile = "identity.json"
-	// identityCopy is a second file with the same content as identityFile. Only the host has its key, so one damaged
-	// disk block must not destroy the key.
+	// identityCopy is a backup file with the same content as identityFile. The host's private key exists nowhere else, so
+	// one damaged disk block must not destroy it.
 	identityCopy = "identity.copy.json"
 
 	identityFormat = 1
@@ -58,7 +58,7 @@ func RestoreIdentity(dir string) (*Identity, error) {
 // CopyIdentity saves the identity again if its backup copy in dir is missing, damaged or outdated.
 func CopyIdentity(dir string, i *Identity) error {
 	c, err := loadIdentity(filepath.Join(dir, identityCopy))
-	if err == nil && sameVersion(c.cred, i.Credentials()) {
+	if err == nil && sameCertAndGossipKeys(c.cred, i.Credentials()) {
 		return nil
 	}
 	return SaveIdentity(dir, i)

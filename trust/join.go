@@ -25,8 +25,8 @@ const (
 	joinTimeout = 30 * time.Second
 )
 
-// ErrOtherMesh is returned by Join when the seed does not belong to the mesh
-// that the token pins.
+// ErrOtherMesh is returned by Join when the contacted agent (the seed) does not belong to the mesh for which the token was
+// made.
 var ErrOtherMesh = errors.New("the seed is not of the mesh that the token was made for")
 
 // JoinRequest asks the mesh to enrol a host. Login uses it too.
@@ -38,8 +38,8 @@ type JoinRequest struct {
 	CSR     []byte `json:"csr"` // PEM or DER
 	// Renews is set if the host can renew its certificate, so that the certificate may be short-lived.
 	Renews bool `json:"renews,omitempty"`
-	// Addrs lists the addresses of the host's interfaces, and Advertise is the address that it is configured to
-	// advertise. The seed checks whether it has any of these addresses itself.
+	// Addrs lists the addresses of the joining host's interfaces, and Advertise is the address that it is configured to
+	// advertise. The agent that receives the request checks whether it has any of these addresses itself.
 	Addrs     []netip.Addr `json:"addrs,omitempty"`
 	Advertise netip.Addr   `json:"advertise,omitzero"`
 }
@@ -76,12 +76,12 @@ type JoinResponse struct {
 	MeshID    string   `json:"mesh_id,omitempty"`
 	MeshName  string   `json:"mesh_name,omitempty"`
 	Role      string   `json:"role,omitempty"`
-	Cert      []byte   `json:"cert,omitempty"` // PEM
-	CA        []byte   `json:"ca,omitempty"`   // PEM
+	Cert      []byte   `json:"cert,omitempty"` // the new member's certificate, in PEM
+	CA        []byte   `json:"ca,omitempty"`   // the certificate of the mesh's CA, in PEM
 	GossipKey []byte   `json:"gossip_key,omitempty"`
 	Seeds     []string `json:"seeds,omitempty"` // gossip addresses of members
 	Error     string   `json:"error,omitempty"`
-	Retry     bool     `json:"retry,omitempty"` // with Error: the same join may succeed later
+	Retry     bool     `json:"retry,omitempty"` // the refusal in Error is temporary: the same join may succeed later
 }
 
 // JoinRefused is the error with which a mesh refuses a join. Join returns it. A handler of ServeJoin returns it to send
@@ -122,7 +122,7 @@ func JoinVia(ctx context.Context, dial func(context.Context, string) (net.Conn, 
 	conn := tls.Client(raw, joinTLS(t))
 	defer conn.Close()
 	if err := conn.HandshakeContext(ctx); err != nil {
-		if errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) { // the handshake is the first to send full-size packets
+		if errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) { // suggests an MTU problem: the handshake sends the first full-size packets
 			err = fmt.Errorf("connected, but the TLS handshake got no answer (%w); check that the seed's agent is not overloaded, "+
 				"and that no VPN on the way silently drops packets above its MTU", err)
 		}

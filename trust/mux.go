@@ -167,7 +167,7 @@ func (m *Mux) acceptLoop(ctx context.Context) error {
 
 // startHandshake starts the TLS handshake of a new connection, or closes the connection if a limit is reached.
 func (m *Mux) startHandshake(ctx context.Context, raw net.Conn) {
-	slot, why := m.limiter.take(limitKeyOf(raw.RemoteAddr()))
+	slot, why := m.limiter.take(connLimitAddrOf(raw.RemoteAddr()))
 	if slot == nil {
 		_ = raw.Close()
 		m.cfg.Logger.Debug("connection refused", "remote", raw.RemoteAddr().String(), "why", why)

@@ -137,13 +137,13 @@ func TestConnLimiterEnforcesTotalLimits(t *testing.T) {
 
 func TestIPOfCountsIPv6BySubnet(t *testing.T) {
 	addr := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
-	if limitKeyOf(addr("[2001:db8::1]:1")) != limitKeyOf(addr("[2001:db8::ffff:2]:2")) {
+	if connLimitAddrOf(addr("[2001:db8::1]:1")) != connLimitAddrOf(addr("[2001:db8::ffff:2]:2")) {
 		t.Error("two addresses of one /64 are counted apart")
 	}
-	if limitKeyOf(addr("[2001:db8::1]:1")) == limitKeyOf(addr("[2001:db8:0:1::1]:1")) {
+	if connLimitAddrOf(addr("[2001:db8::1]:1")) == connLimitAddrOf(addr("[2001:db8:0:1::1]:1")) {
 		t.Error("two /64 are counted together")
 	}
-	if limitKeyOf(addr("[::ffff:10.0.0.1]:1")) != limitKeyOf(addr("10.0.0.1:2")) {
+	if connLimitAddrOf(addr("[::ffff:10.0.0.1]:1")) != connLimitAddrOf(addr("10.0.0.1:2")) {
 		t.Error("a mapped IPv4 address is counted apart")
 	}
 }

@@ -17,8 +17,9 @@ const (
 	RoleAgent = "agent"
 	// RoleOperator is a person or a script: it calls the API and serves nothing.
 	RoleOperator = "operator"
-	// RoleToken is an operator who has the rights of a token. The token's id takes the place of the host name. Earlier
-	// releases, which give RoleOperator all rights, refuse this role in the handshake.
+	// RoleToken is the role of an operator who has logged in with a token, and has only that token's rights. The token's id
+	// takes the place of the host name. Earlier releases, which give every operator all rights, refuse this role in the
+	// handshake.
 	RoleToken = "token"
 	// RoleWorker is a host with limited trust, which only runs its own copies. Every protocol refuses it unless it is
 	// explicitly allowed, and earlier releases always refuse it.
@@ -36,7 +37,7 @@ var namePattern = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
 type Peer struct {
 	MeshID string
 	Role   string
-	Host   string // for RoleOperator: the operator's name; for RoleToken: the token's id
+	Host   string // host name; the operator's name for RoleOperator, the token's id for RoleToken
 }
 
 // URI returns spiffe://<mesh id>/<role>/<host>.

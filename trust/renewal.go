@@ -17,14 +17,14 @@ const (
 	// LongLife is the lifetime of a CA, and of the certificate of a host that cannot renew it.
 	LongLife = longValidity
 
-	// A certificate is due for renewal between renewFrom and renewFrom+renewSpread thousandths of its lifetime. With
-	// HostLife, more than 30 days are then left, so monitoring raises no alert.
+	// A certificate becomes due for renewal after 50 % to 65 % of its lifetime; the constants are in thousandths. A 90-day
+	// certificate then has more than 30 days left, so monitoring raises no alert.
 	renewFrom, renewSpread = 500, 150
 )
 
 // mutableIdentity holds the parts of an Identity that change while its holder runs.
 type mutableIdentity struct {
-	mu      sync.Mutex // orders the writers of updated
+	mu      sync.Mutex // serializes writes to the field updated
 	updated atomic.Pointer[Identity]
 	clock   atomic.Pointer[clockReading]
 }
@@ -71,8 +71,8 @@ func (i *Identity) SetCertificate(certPEM []byte) error {
 // GossipKeys are the gossip keys at one step of their rotation.
 type GossipKeys struct {
 	Step    uint64 `json:"step"`
-	Primary []byte `json:"primary"`         // encrypts and decrypts
-	Other   []byte `json:"other,omitempty"` // only decrypts
+	Primary []byte `json:"primary"`         // the key that encrypts gossip, and also decrypts it
+	Other   []byte `json:"other,omitempty"` // a second key during a rotation, used only to decrypt
 }
 
 // String keeps the keys out of formatted output.
@@ -92,13 +92,13 @@ func (i *Identity) SetGossipKeys(k GossipKeys) error {
 	return i.updateCredentials(func(c *Credentials) { c.GossipStep, c.GossipKey, c.GossipOther = k.Step, k.Primary, k.Other })
 }
 
-// sameVersion reports whether two credentials of one host have the same certificate and gossip keys.
-func sameVersion(a, b Credentials) bool {
+// sameCertAndGossipKeys reports whether two credentials of one host have the same certificate and gossip keys.
+func sameCertAndGossipKeys(a, b Credentials) bool {
 	return bytes.Equal(a.CertPEM, b.CertPEM) && bytes.Equal(a.GossipKey, b.GossipKey) && a.GossipStep == b.GossipStep
 }
 
-// Now returns the time against which this identity checks the expiry of certificates. It is the wall clock until
-// SetTime is called.
+// Now returns the time against which this identity checks the expiry of certificates. That is the wall clock, unless SetTime
+// has set another time.
 func (i *Identity) Now() time.Time {
 	if r := i.mutable.clock.Load(); r != nil {
 		return r.shown.Add(time.Since(r.at))
@@ -106,7 +106,8 @@ func (i *Identity) Now() time.Time {
 	return time.Now()
 }
 
-// SetTime sets the time that Now returns to t. From there, Now advances with the monotonic clock.
+// SetTime sets the clock that is used to check the expiry of certificates (Identity.Now) to t. From there it advances with
+// the monotonic clock.
 func (i *Identity) SetTime(t time.Time) {
 	i.mutable.clock.Store(&clockReading{shown: t.Round(0), at: time.Now()})
 }
@@ -124,7 +125,7 @@ func Due(cert *x509.Certificate) time.Time {
 	return cert.NotBefore.Add(backdate + Life(cert)/1000*time.Duration(share))
 }
 
-// SignHost is like Sign, but issues a certificate with RoleAgent that expires at now plus life.
+// SignHost is like Sign, but issues a certificate with RoleAgent and the given lifetime, counted from now.
 func (a Authority) SignHost(csr []byte, host string, now time.Time, life time.Duration) (certPEM []byte, err error) {
 	return a.signHost(csr, RoleAgent, host, now, life)
 }
@@ -139,11 +140,11 @@ func (a Authority) signHost(csr []byte, role, host string, now time.Time, life t
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
 	}
-	return a.issueHost(public, role, host, now, life)
+	return a.issueHostCertificate(public, role, host, now, life)
 }
 
-// Renew issues a certificate with the same key, role and name as a host's old certificate, which expires at now plus
-// life. The caller has verified old, and that the requester holds its key.
+// Renew issues a certificate with the same key, role and name as a host's old one, and with the given lifetime, counted from
+// now. The caller must have verified the old certificate, and that the requester holds its private key.
 func (a Authority) Renew(old *x509.Certificate, now time.Time, life time.Duration) (certPEM []byte, err error) {
 	peer, err := peerOfCert(old)
 	if err != nil {
@@ -152,10 +153,10 @@ func (a Authority) Renew(old *x509.Certificate, now time.Time, life time.Duratio
 	if !peer.IsHost() {
 		return nil, fmt.Errorf("renew certificate of %s: only certificates of hosts are renewed", peer)
 	}
-	return a.issueHost(old.PublicKey, peer.Role, peer.Host, now, life)
+	return a.issueHostCertificate(old.PublicKey, peer.Role, peer.Host, now, life)
 }
 
-func (a Authority) issueHost(public any, role, host string, now time.Time, life time.Duration) ([]byte, error) {
+func (a Authority) issueHostCertificate(public any, role, host string, now time.Time, life time.Duration) ([]byte, error) {
 	ca, key, err := a.parse()
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)

@@ -20,7 +20,7 @@ import (
 // keeps a signature from being mistaken for one of those.
 const signedPrefix = "ganglion signed note\x00"
 
-func sealDigest(meshID, purpose string, payload []byte) []byte {
+func digestToSign(meshID, purpose string, payload []byte) []byte {
 	h := sha256.New()
 	h.Write([]byte(signedPrefix + meshID + "\x00" + purpose + "\x00"))
 	h.Write(payload)
@@ -55,7 +55,7 @@ func (i *Identity) Sign(purpose string, payload []byte) (sig, cert []byte, err e
 	if !ok {
 		return nil, nil, errors.New("sign: the identity's key cannot sign")
 	}
-	sig, err = signWith(key, sealDigest(i.peer.MeshID, purpose, payload))
+	sig, err = signWith(key, digestToSign(i.peer.MeshID, purpose, payload))
 	if err != nil {
 		return nil, nil, fmt.Errorf("sign: %w", err)
 	}
@@ -84,7 +84,7 @@ func (i *Identity) CheckSigned(purpose string, payload, sig, cert []byte) (Peer,
 		return Peer{}, nil, fmt.Errorf("check signature: %s is not a host of this mesh", peer)
 	}
 
-	if err := verifyWith(leaf.PublicKey, sealDigest(peer.MeshID, purpose, payload), sig); err != nil {
+	if err := verifyWith(leaf.PublicKey, digestToSign(peer.MeshID, purpose, payload), sig); err != nil {
 		return Peer{}, nil, fmt.Errorf("check signature of %s: %w", peer, err)
 	}
 	return peer, leaf.RawSubjectPublicKeyInfo, nil
@@ -100,7 +100,7 @@ func (a Authority) Seal(purpose string, payload []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("seal: authority: %w", err)
 	}
-	sig, err := signWith(key, sealDigest(meshID, purpose, payload))
+	sig, err := signWith(key, digestToSign(meshID, purpose, payload))
 	if err != nil {
 		return nil, fmt.Errorf("seal: %w", err)
 	}
@@ -109,7 +109,7 @@ func (a Authority) Seal(purpose string, payload []byte) ([]byte, error) {
 
 // CheckSealed verifies that the CA of this mesh signed payload for the purpose.
 func (i *Identity) CheckSealed(purpose string, payload, sig []byte) error {
-	if err := verifyWith(i.anchor.ca.PublicKey, sealDigest(i.anchor.meshID, purpose, payload), sig); err != nil {
+	if err := verifyWith(i.anchor.ca.PublicKey, digestToSign(i.anchor.meshID, purpose, payload), sig); err != nil {
 		return fmt.Errorf("check seal: %w", err)
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// maxMessage bounds a message of Send.
+// maxMessage is the maximum size, in bytes, of a message that Identity.Receive accepts.
 const maxMessage = 64 << 10
 
 // message is a JSON value sent between hosts. Seal is the CA's signature, and is set if the sender has the CA's key.
@@ -16,8 +16,8 @@ type message struct {
 	Seal []byte          `json:"seal,omitempty"`
 }
 
-// Send writes v as one JSON message. If a includes the CA's key, Send signs the message for the purpose and for this
-// connection, so that the signature cannot be replayed on another.
+// Send writes v as one JSON message. If the Authority includes the CA's private key, Send signs the message. The signature
+// is bound to the purpose and to this connection, so that it cannot be replayed on another.
 func Send(conn *tls.Conn, a Authority, purpose string, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -65,7 +65,7 @@ func (i *Identity) Receive(conn *tls.Conn, purpose string, v any) (sealed bool, 
 // to each other.
 func decodeMessage(b []byte, v any) (m message, err error) {
 	if json.Unmarshal(b, &m) != nil || json.Unmarshal(m.Body, v) != nil {
-		return m, errors.New("the message is not readable") // the cause could quote a key
+		return m, errors.New("the message is not readable") // omit the JSON error, which could quote a secret key
 	}
 	return m, nil
 }

@@ -98,9 +98,9 @@ func (c *slotConn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// limitKeyOf returns the address under which a client's connections are counted. For IPv6 that is the /64 prefix,
+// connLimitAddrOf returns the address under which a client's connections are counted. For IPv6 that is the /64 prefix,
 // because one client commonly controls a whole /64.
-func limitKeyOf(a net.Addr) netip.Addr {
+func connLimitAddrOf(a net.Addr) netip.Addr {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok {
 		return netip.Addr{}

@@ -10,12 +10,12 @@ import (
 	"strings"
 )
 
-// StockTLS returns a server configuration for hosts and operators that use standard clients, which compare the server's
-// certificate with the address that they dialled. For each handshake it issues this host's certificate again, valid
-// also for the name that the client requests, the connection's local address, and the addresses from more. The key and
-// the identity stay the same, so hosts verify it like any other certificate.
+// StockTLS returns a server configuration for standard TLS clients, which check the server's certificate against the address
+// that they dialled. For each handshake it reissues this host's certificate with extra names: the server name that the
+// client requests, the connection's local address, and the addresses that the second callback returns. The key and the
+// identity stay the same, so hosts verify it like any other certificate.
 //
-// If authority returns no usable CA, the host's own certificate is used.
+// If the authority callback returns no usable CA, the host's certificate is used unchanged.
 func (i *Identity) StockTLS(authority func() Authority, more func() []net.IP) *tls.Config {
 	c := i.ServerTLS()
 	c.ClientAuth = tls.RequireAnyClientCert
@@ -35,7 +35,8 @@ func (i *Identity) StockTLS(authority func() Authority, more func() []net.IP) *t
 	return c
 }
 
-// reissueWithNames returns a server certificate like own that is also valid for a name, if any, and for ips.
+// reissueWithNames reissues the host's server certificate so that it is also valid for the given IP addresses, and for the
+// DNS name unless that is empty.
 func (a Authority) reissueWithNames(own *tls.Certificate, name string, ips []net.IP) (*tls.Certificate, error) {
 	ca, key, err := a.parse()
 	if err != nil {

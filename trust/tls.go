@@ -16,7 +16,7 @@ import (
 const (
 	ALPNRaft = "ganglion-raft/1"
 	ALPNH2   = "h2"
-	ALPNNATS = "ganglion-nats/1" // a NATS client of the calling host, which may subscribe
+	ALPNNATS = "ganglion-nats/1" // a NATS client connection from another host, which may subscribe
 	ALPNJoin = "ganglion-join/1"
 
 	// ALPNRaftProved is like ALPNRaft, but both ends first prove that they are Raft servers.
@@ -131,33 +131,33 @@ func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 		// the protocol; ClientCAs is a hint to the client.
 		ClientAuth:             tls.RequestClientCert,
 		ClientCAs:              i.anchor.pool,
-		SessionTicketsDisabled: true, // a resumed session would be one more way in
+		SessionTicketsDisabled: true, // so that no client can connect without a full handshake
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			proto := cs.NegotiatedProtocol
 			if len(protos) > 0 && !slices.Contains(protos, proto) {
 				return errors.New("verify peer: the peer requested no protocol of this port")
 			}
 			if proto == ALPNJoin && len(protos) > 0 {
-				return verifyJoiner(cs)
+				return rejectClientCertOnJoin(cs)
 			}
 			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.allowedCallerRoles(proto), i.Now())
 		},
 	}
 }
 
-// verifyJoiner refuses a client certificate on ALPNJoin. That protocol verifies no certificates, and PeerOf must never
+// rejectClientCertOnJoin refuses a client certificate on ALPNJoin. That protocol verifies no certificates, and PeerOf must never
 // read an unverified one.
-func verifyJoiner(cs tls.ConnectionState) error {
+func rejectClientCertOnJoin(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) > 0 {
 		return errors.New("verify peer: a join must not present a certificate")
 	}
 	return nil
 }
 
-// ClientTLS returns the TLS 1.3 configuration for calling an agent of the mesh with one of the ALPN protocols protos.
-// If protos is empty, ALPN is not used. The handshake checks that the server is an agent of the mesh. It ignores the
-// dialled address, because hosts move; a caller that wants one particular host checks PeerOf. A worker is refused as a
-// server, except by itself, because any host can claim in gossip to be the leader.
+// ClientTLS returns the TLS 1.3 configuration for calling an agent of the mesh with one of the ALPN protocols protos. If
+// protos is empty, ALPN is not used. The handshake checks that the server is an agent of the mesh. It ignores the dialled
+// address, because addresses change; a caller that wants one particular host checks PeerOf. A worker is refused as a server,
+// because it could falsely claim in gossip to be the leader. A worker may still connect to itself.
 func (i *Identity) ClientTLS(protos ...string) *tls.Config {
 	return i.clientTLS(protos, func(leaf *x509.Certificate) string {
 		if i.peer.Role == RoleWorker && sameKey(leaf.PublicKey, i.Certificate().PublicKey) {
@@ -173,8 +173,8 @@ func (i *Identity) WorkerTLS() *tls.Config {
 	return i.clientTLS([]string{ALPNH2}, func(*x509.Certificate) string { return RoleWorker })
 }
 
-// clientTLS returns a client configuration that requires the server to have the role that role returns for its
-// certificate.
+// clientTLS returns a client configuration that requires the server to have a certain role. The callback chooses that role,
+// given the server's certificate.
 func (i *Identity) clientTLS(protos []string, role func(*x509.Certificate) string) *tls.Config {
 	protos = slices.Clone(protos)
 	return &tls.Config{
@@ -209,7 +209,7 @@ func (i *Identity) PeerTLS() *tls.Config {
 		ClientCAs:              i.anchor.pool,
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true,
-		InsecureSkipVerify:     true, // as in ClientTLS
+		InsecureSkipVerify:     true, // VerifyConnection checks the chain, mesh and role instead of a host name
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			// The callback does not know whether it runs on the client or on the server. Agents' certificates are valid
 			// for both usages, so it can require both.
@@ -221,9 +221,8 @@ func (i *Identity) PeerTLS() *tls.Config {
 	}
 }
 
-// Dial connects to an agent's mesh port at addr (host:port) and returns when the handshake
-// has verified it; within 5 s, or sooner if ctx ends. Identify the agent with
-// PeerOf(conn.ConnectionState()).
+// Dial connects to an agent's mesh port at addr (host:port), and returns once the handshake has verified the agent. It gives
+// up after 5 s, or when ctx ends. Identify the agent with PeerOf(conn.ConnectionState()).
 func (i *Identity) Dial(ctx context.Context, addr, proto string) (*tls.Conn, error) {
 	return dialTLS(ctx, addr, i.ClientTLS(proto))
 }

@@ -14,7 +14,7 @@ import (
 
 const (
 	tokenPrefix = "mesh1"
-	// secretBytes gives 160 bits, which is 32 characters with no padding.
+	// secretBytes is the size of a token's secret: 160 bits, which is 32 base32 characters without padding.
 	secretBytes = 20
 	secretChars = 32
 	maxToken    = 512
@@ -26,7 +26,7 @@ var tokenAlphabet = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithP
 // Token lets its holder join one mesh in one role. The holder need not trust the network, because CAHash pins the
 // mesh's CA. The mesh stores only ID, Role and Hash.
 type Token struct {
-	CAHash string // as CAHash returns it
+	CAHash string // SHA-256 of the CA's certificate, in lower-case hex
 	Role   string
 	ID     string // names the token in lists and when it is revoked; not secret
 	Secret string
@@ -98,9 +98,9 @@ func (t Token) validate() error {
 	return nil
 }
 
-// Hash returns the form in which the mesh stores a token: it can verify the token but
-// cannot be used to join. It binds ID and Secret together. The role comes from the store,
-// never from the joiner. A plain hash is enough for 160 random bits.
+// Hash returns the form in which the mesh stores a token: it can verify the token but cannot be used to join. The hash
+// covers ID and Secret. It omits the role, which the mesh takes from its store, never from the joining host. A fast,
+// unsalted hash is enough, because the secret has 160 random bits.
 func (t Token) Hash() []byte {
 	sum := sha256.Sum256([]byte("ganglion join token\x00" + t.ID + "\x00" + t.Secret))
 	return sum[:]

@@ -8,10 +8,10 @@ import (
 
 // ExpiredError means that a certificate has expired by this host's clock.
 type ExpiredError struct {
-	Whose         string // "host h1", or "mesh main" for its CA
-	Remedy        string // if the clock is right
+	Whose         string // the certificate's owner: "host h1", or "mesh main" for the mesh's CA
+	Remedy        string // what to do if this host's clock is correct
 	Issued, Ended time.Time
-	Clock         time.Time // of this host
+	Clock         time.Time // the time that this host's clock showed
 }
 
 func (e *ExpiredError) Error() string {
