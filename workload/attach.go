@@ -18,7 +18,7 @@ type Descriptor interface{ Fd() uintptr }
 
 // Attacher is an optional interface of a Driver that runs users' commands in the environment of its copies.
 type Attacher interface {
-	// Attach runs a command as Exec does, under separate limits equal to the copy's. When
-	// ctx ends, it kills the command and its descendants.
+	// Attach runs a command in the copy's environment, like Driver.Exec. The command gets its own resource limits, as high
+	// as the copy's. When ctx ends, Attach kills the command and its descendants.
 	Attach(ctx context.Context, spec Spec, c Command) (Exit, error)
 }

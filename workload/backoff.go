@@ -4,22 +4,20 @@ import "time"
 
 const firstBackoff = time.Second
 
-// backoff decides how long a restart waits. The first is immediate. Further restarts
-// without a stable period wait 1s, 2s, 4s … up to the maximum. Once the window holds Limit
-// restarts, each waits the maximum. It never gives up.
+// backoff decides how long a restart waits. The first restart is immediate. Unless the copy runs stably in between, further
+// restarts wait 1s, 2s, 4s … up to the maximum. After Policy.Limit restarts within Policy.Window, each waits the maximum. It
+// never gives up.
 //
-// Waits are spread by jitter: over their upper half while they grow, and over
-// the last twentieth once they are at the maximum. Jitter over the whole range
-// would spread better, but at the maximum it would double the restarts that a
-// crash loop costs.
+// Jitter shortens a wait by up to a half, or by up to a twentieth once the wait has reached the maximum. Full jitter would
+// spread restarts better, but at the maximum it would double the number of restarts in a crash loop.
 type backoff struct {
 	streak        int         // restarts since the last stable period
-	history       []time.Time // the times of the last restarts, as many as Policy.Limit and Crashes need
+	history       []time.Time // times of the latest restarts, enough to check Policy.Limit and detect a crash loop
 	lastExitClean bool        // the last exit had code 0, like that of a worker that ends after each batch
 }
 
-// recordRestart counts a restart at now, and returns how long that restart must wait. over reports whether the restart limit
-// was already reached.
+// recordRestart counts a restart at now. It returns how long that restart must wait, and whether the restart limit had
+// already been reached.
 func (b *backoff) recordRestart(now time.Time, p Policy, jitter float64) (wait time.Duration, over bool) {
 	over = b.isOverLimit(now, p)
 	switch {
@@ -76,7 +74,8 @@ func (b *backoff) crashes() (c Crashes) {
 	return c
 }
 
-// resetStreak is called after a stable period. The history stays, since its entries expire with the window.
+// resetStreak resets the exponential back-off after the copy has run stably. It keeps the restart history, whose entries
+// stop counting once they are older than Policy.Window.
 func (b *backoff) resetStreak() { b.streak = 0 }
 
 // maxBackoff returns the maximum back-off, reduced by a little jitter.
@@ -84,7 +83,7 @@ func maxBackoff(p Policy, jitter float64) time.Duration {
 	return p.BackoffMax - time.Duration(jitter*float64(p.BackoffMax)/20)
 }
 
-// exponentialBackoff returns the back-off before the next restart, after streak restarts in a row.
+// exponentialBackoff returns the wait before the next restart, given the number of consecutive restarts so far.
 func exponentialBackoff(streak int, p Policy, jitter float64) time.Duration {
 	if streak > 30 || firstBackoff<<(streak-1) >= p.BackoffMax {
 		return maxBackoff(p, jitter)

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// The limits of Cause: how many lines of other output may follow a stack trace, how many lines back it looks for a
-// plain error message, and how many characters it returns.
+// Limits for the function Cause, in order: how many lines of other output may follow a stack trace, how many lines back it
+// looks for a plain error message, and how many characters it returns.
 const (
 	maxLinesAfterTrace = 12
 	maxErrorLookback   = 12
@@ -27,13 +27,13 @@ const wrotePrefix = "it wrote: "
 // with "it wrote: ".
 func Cause(output string) string {
 	lines := cleanLines(output)
-	for _, find := range []func([]string) string{causeOfPanic, causeOfTraceback, causeOfStackFrames, causeOfUsageMessage, causeOfErrorLines} {
-		if cause := tidyLine(find(lines)); cause != "" {
+	for _, find := range []func([]string) string{causeOfPanic, findPythonException, findErrorAboveStackFrames, findErrorNearUsageText, findStartOfLastErrorBlock} {
+		if cause := stripPrefixesAndTruncate(find(lines)); cause != "" {
 			return cause
 		}
 	}
 	for i := len(lines) - 1; i >= 0; i-- {
-		if last := tidyLine(lines[i]); last != "" {
+		if last := stripPrefixesAndTruncate(lines[i]); last != "" {
 			return wrotePrefix + last
 		}
 	}
@@ -86,7 +86,7 @@ func causeOfPanic(lines []string) string {
 	traced := false
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := strings.TrimSpace(lines[i])
-		if m := rustPanic().FindStringSubmatch(line); m != nil && len(lines)-i < 100 { // a backtrace may follow
+		if m := rustPanic().FindStringSubmatch(line); m != nil && len(lines)-i < 100 { // allow for a backtrace after the panic message
 			if m[1] == "" && i+1 < len(lines) {
 				return lines[i+1]
 			}
@@ -100,9 +100,9 @@ func causeOfPanic(lines []string) string {
 	return ""
 }
 
-// causeOfTraceback finds the exception below the last traceback of Python, or the one
+// findPythonException finds the exception below the last traceback of Python, or the one
 // that Python names as its direct cause.
-func causeOfTraceback(lines []string) (cause string) {
+func findPythonException(lines []string) (cause string) {
 	for i := len(lines) - 1; i >= 0; i-- {
 		if !strings.Contains(lines[i], "Traceback (most recent call last):") {
 			continue
@@ -123,8 +123,8 @@ func causeOfTraceback(lines []string) (cause string) {
 	return cause
 }
 
-// causeOfStackFrames finds the error above the last stack frames of Node, Java or Ruby.
-func causeOfStackFrames(lines []string) string {
+// findErrorAboveStackFrames finds the error above the last stack frames of Node, Java or Ruby.
+func findErrorAboveStackFrames(lines []string) string {
 	end := len(lines) - 1
 	for ; end > 0 && !stackFrame().MatchString(lines[end]); end-- {
 		if len(lines)-end > maxLinesAfterTrace {
@@ -159,8 +159,8 @@ var (
 	toolNoise = lazyregexp.New(`^(npm (ERR!|error)|exit status \d+$|Node\.js v\d|HINT:|DETAIL:|make(\[\d+\])?: \*\*\*|error Command failed)`)
 )
 
-// causeOfUsageMessage finds the command-line error beside a usage message.
-func causeOfUsageMessage(lines []string) string {
+// findErrorNearUsageText finds the command-line error beside a usage message.
+func findErrorNearUsageText(lines []string) string {
 	for i := len(lines) - 1; i > 0; i-- {
 		if !usageLine().MatchString(lines[i]) {
 			continue
@@ -175,8 +175,8 @@ func causeOfUsageMessage(lines []string) string {
 	return ""
 }
 
-// causeOfErrorLines finds the first line of the last block of error lines. The later lines are usually consequences.
-func causeOfErrorLines(lines []string) (cause string) {
+// findStartOfLastErrorBlock finds the first line of the last block of error lines. The later lines are usually consequences.
+func findStartOfLastErrorBlock(lines []string) (cause string) {
 	for i := len(lines) - 1; i >= 0 && len(lines)-i <= maxErrorLookback; i-- {
 		switch complains := !isIndented(lines[i]) && errorWords().MatchString(lines[i]); {
 		case toolNoise().MatchString(lines[i]):
@@ -193,13 +193,13 @@ var (
 	timestampPrefix = lazyregexp.New(`^(time=)?["\[(]?\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|UTC|GMT|[+-]\d\d:?\d\d))?["\])]?[\s:|-]*(\[\d+\]:?\s*)?`)
 	redisPrefix     = lazyregexp.New(`^\d+:[A-Z] \d+ \w+ \d{4} [\d:.]+ [#*.-] `)
 	shellPrefix     = lazyregexp.New(`^(/\S*/)?(ba|da|z|k|a)?sh: (line )?\d+: `)
-	// interpreterPrefix matches the absolute path of a program before a message. tidyLine keeps it for a script that
-	// names one of its lines.
+	// interpreterPrefix matches the absolute path of a program before a message. stripPrefixesAndTruncate strips it, unless a line number
+	// follows, as in "/app/run.sh: line 3: …".
 	interpreterPrefix = lazyregexp.New(`^/\S*/[^/\s:]+: `)
 )
 
-// tidyLine strips timestamps and other prefixes from a line, and shortens it.
-func tidyLine(line string) string {
+// stripPrefixesAndTruncate strips timestamps and other prefixes from a line, and shortens it.
+func stripPrefixesAndTruncate(line string) string {
 	line = strings.TrimSpace(strings.ReplaceAll(line, "\t", " "))
 	line = messageOfJSONLine(line)
 	for _, prefix := range []*regexp.Regexp{timestampPrefix(), redisPrefix(), shellPrefix()} {

@@ -11,12 +11,12 @@ import (
 // Container has the settings of a copy that runs an image. Spec.Package is then the directory of
 // the unpacked image, and Command, Env, User and Dir default to the image's.
 type Container struct {
-	Args         []string `json:"args,omitempty"` // replace the image's CMD
+	Args         []string `json:"args,omitempty"` // arguments that replace the image's CMD
 	Capabilities []string `json:"capabilities,omitempty"`
 	Devices      []string `json:"devices,omitempty"`
 	Privileged   bool     `json:"privileged,omitempty"`
-	PID          string   `json:"pid,omitempty"`     // as intent.Run
-	NoRoot       bool     `json:"no_root,omitempty"` // the mesh has image_root=off
+	PID          string   `json:"pid,omitempty"`     // the PID namespace setting; see intent.Run.PID
+	NoRoot       bool     `json:"no_root,omitempty"` // the copy must not run as root, because the mesh has image_root=off
 
 	// The following fields are as in intent.Run. Hostname has its placeholders filled, and is empty only if the copy
 	// uses the host's.
@@ -34,15 +34,15 @@ type Container struct {
 	Groups           []string          `json:"groups,omitempty"`
 	Ulimits          map[string]string `json:"ulimits,omitempty"`
 
-	// Net is set unless the copy uses the host's network.
+	// Net is the copy's network namespace. It is zero if the copy uses the host's network.
 	Net Net `json:"net,omitzero"`
-	// NetOf is set if Net belongs to a copy of another app.
+	// NetOf is set if the copy shares the network namespace of another app's copy, and identifies that copy.
 	NetOf NetOwner `json:"net_of,omitzero"`
-	// ExtraHosts is as in intent.Run.
+	// ExtraHosts holds additional entries for the copy's /etc/hosts; see intent.Run.
 	ExtraHosts map[string]string `json:"extra_hosts,omitempty"`
 
-	// Since is the generation whose scratch files (its writes outside of volumes) the copy keeps, because only reloads
-	// have happened since. 0 means the copy's own generation.
+	// Since is an earlier generation whose scratch files (its writes outside of volumes) the copy keeps, because all later
+	// generations were only reloads. 0 stands for the copy's own generation.
 	Since uint64 `json:"since,omitempty"`
 	// Clean makes this start delete the copy's scratch files first. Spec.Equal ignores it.
 	Clean bool `json:"-"`
@@ -58,8 +58,8 @@ func (c *Container) Cleans() bool { return c != nil && c.Clean }
 
 // Net is the network namespace that the agent has made for a copy.
 type Net struct {
-	Namespace string     `json:"namespace"`     // a file that can be opened for setns, also by PID 1
-	Addr      netip.Addr `json:"addr,omitzero"` // not valid with intent.NetworkNone
+	Namespace string     `json:"namespace"`     // path of the namespace's file, which systemd too can open for setns(2)
+	Addr      netip.Addr `json:"addr,omitzero"` // the copy's IP address; zero if its network is intent.NetworkNone
 }
 
 // NetOwner identifies the copy, and its version, for which a shared network namespace was made.
@@ -82,7 +82,8 @@ func (c *Container) equal(o *Container) bool {
 		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net
 }
 
-// Equal reports whether two specs describe the same start. Of the leases, it compares only whether both specs have one.
+// Equal reports whether two specs describe the same start. It ignores the terms of their leases, and compares only whether
+// each has one.
 func (s *Spec) Equal(o *Spec) bool {
 	return s.ID == o.ID && s.Version == o.Version && s.Generation == o.Generation &&
 		slices.Equal(s.Command, o.Command) && maps.Equal(s.Env, o.Env) && EqualSecrets(s.Secrets, o.Secrets) &&

@@ -62,36 +62,37 @@ func (id *CopyID) UnmarshalText(b []byte) (err error) {
 type Spec struct {
 	ID         CopyID            `json:"id"`
 	Version    string            `json:"version"`
-	Generation uint64            `json:"generation"` // rises with each placement and each asked-for restart
+	Generation uint64            `json:"generation"` // incremented each time the copy is placed, or a restart is requested
 	Command    []string          `json:"command"`
-	Env        map[string]string `json:"env"`               // the user's and PORT_*; drivers add GANGLION_*, PATH and STATE_DIR
-	User       string            `json:"user,omitempty"`    // empty: a private unprivileged user, or the agent's own where it is not root
+	Env        map[string]string `json:"env"`               // the user's variables and PORT_*; drivers add GANGLION_*, PATH and STATE_DIR
+	User       string            `json:"user,omitempty"`    // user to run as; empty: a private unprivileged one, or the agent's if it is not root
 	Package    string            `json:"package,omitempty"` // directory of the unpacked artifact; empty: none
-	Dir        string            `json:"dir,omitempty"`     // working directory; empty: Package, else the copy's own directory
-	CPU        float64           `json:"cpu,omitempty"`     // cores, enforced where cgroups allow
-	Memory     int64             `json:"memory,omitempty"`  // bytes, enforced where cgroups allow
+	Dir        string            `json:"dir,omitempty"`     // working directory; defaults to Package, or without one to the copy's own directory
+	CPU        float64           `json:"cpu,omitempty"`     // CPU limit in cores, enforced where cgroups allow
+	Memory     int64             `json:"memory,omitempty"`  // memory limit in bytes, enforced where cgroups allow
 	Settings   Settings          `json:"settings,omitzero"`
 	// Container is set for a copy that runs an image.
 	Container *Container `json:"container,omitempty"`
-	// Volumes are directories that the copy alone sees at a path of its own.
+	// Volumes are the copy's data directories, each mounted at a path that only this copy sees.
 	Volumes  []Volume `json:"volumes,omitempty"`
-	Binds    []Bind   `json:"binds,omitempty"`    // sorted by Path
-	SelfHeal bool     `json:"self_heal,omitzero"` // whether the driver's own manager (PID 1) may restart the copy
-	// Secrets are sorted by name. SecretFiles provides their files; Start sets their variables.
-	// The Spec of an adopted copy has none.
+	Binds    []Bind   `json:"binds,omitempty"`    // bind mounts, sorted by Path
+	SelfHeal bool     `json:"self_heal,omitzero"` // the driver's service manager (systemd) may restart the copy by itself
+	// Secrets are the copy's secrets, sorted by name. SecretFiles provides them as files, and Driver.Start sets their
+	// environment variables. The Spec of an adopted copy has none.
 	Secrets []Secret `json:"-"`
 	// Streams is set for a one-off command, which uses these streams in place of the log. Its Argv and Term are ignored.
 	Streams *Command `json:"-"`
-	// Empty is the reason why the volumes of a copy with peers started empty; see topology.EmptyCause.
+	// Empty says why the copy's volumes started without data, for an app with peers = true. The copy gets it as
+	// GANGLION_EMPTY; see topology.EmptyCause.
 	Empty string `json:"empty,omitempty"`
-	// Once marks a job. The driver should keep its exit status for an agent that was not
-	// running at the time (see Ends).
+	// Once marks a job. If the job exits while no agent runs, the driver should keep its exit status for the next agent; see
+	// the interface Ends.
 	Once bool `json:"once,omitzero"`
-	// MayEnd marks a service that is done when it exits with 0. Neither the agent nor PID 1 may restart it then, and
-	// the driver should keep that exit status as for Once.
+	// MayEnd marks a service that is done when it exits with 0. Neither the agent nor systemd may restart it then, and the
+	// driver should keep that exit status, as it does for a job.
 	MayEnd bool `json:"may_end,omitzero"`
-	// Lease is set for a singleton. The copy then runs below a keeper process, which stops it when the lease expires.
-	// Only a start reads Lease: comparisons of Specs ignore its terms, and later deadlines go through Leased.
+	// Lease is set for a singleton. The copy then runs below a keeper process, which stops it when the lease expires. The
+	// field is read only at the start: Spec.Equal ignores its values, and renewals are passed to Leased.Extend.
 	Lease *Lease `json:"lease,omitempty"`
 	// Renewed, if set, returns the latest deadline of Lease. It may be called from any
 	// goroutine during the start.
@@ -126,10 +127,10 @@ func (s Spec) LeaseNow() Lease {
 // identify the process, even after it exits.
 type Instance struct {
 	Spec      Spec      `json:"spec"`
-	Start     int       `json:"start"`      // 1, 2, … within a placement (GANGLION_START)
-	Pid       int       `json:"pid"`        // of the copy's first process
+	Start     int       `json:"start"`      // number of this start within the copy's placement, from 1 (GANGLION_START)
+	Pid       int       `json:"pid"`        // process ID of the copy's first process
 	StartTime uint64    `json:"start_time"` // field 22 of /proc/PID/stat, clock ticks since boot
-	Since     time.Time `json:"since"`      // for display only, never for a decision
+	Since     time.Time `json:"since"`      // wall-clock time of the start; for display only, never for a decision
 }
 
 // Exit describes how a copy's first process ended. Known is false if the kernel could not
@@ -137,20 +138,19 @@ type Instance struct {
 type Exit struct {
 	Known  bool
 	Code   int            // exit status; meaningless if Signal is set or Known is false
-	Signal syscall.Signal // 0 if it exited by itself
+	Signal syscall.Signal // the signal that killed the process; 0 if it exited by itself
 	Ran    time.Duration
 	At     time.Time // when the driver saw the exit; it has a monotonic clock reading
 	Fenced bool      // the keeper process stopped the copy because its lease expired
 	OOM    OOM
-	// Successor is set when PID 1, or the copy's keeper, has already restarted
-	// the copy.
+	// Successor is the new instance, if systemd or the copy's keeper process has already restarted the copy.
 	Successor *Instance
 }
 
 // OOM describes a kill by the kernel for lack of memory.
 type OOM struct {
 	Killed bool
-	Limit  int64 // the copy's limit in bytes, if the copy reached it; 0: the host had no memory left
+	Limit  int64 // the memory limit in bytes that the copy hit; 0 if the host ran out of memory
 }
 
 // String describes the kill for users, or returns "" if there was none.
@@ -192,9 +192,9 @@ type Handle interface {
 	// one, and then the channel is closed. If PID 1 restarts the copy there may be several, the last without Successor.
 	// The channel is buffered, so a slow reader blocks nothing.
 	Exited() <-chan Exit
-	// Stop ends the copy and all its descendants: it sends sig, waits up to grace, and then kills the whole group. It
-	// returns when none of them runs. With a grace of zero it kills at once. Before it returns nil, Exited has received
-	// the exit.
+	// Stop ends the copy and all its descendants: it sends sig, waits up to the grace period, and then kills the whole
+	// group. With a grace period of zero it kills at once. It returns when none of them runs. If it returns nil, the exit
+	// has already been sent on the Exited channel.
 	Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error
 	// Signal sends sig to the copy's first process.
 	Signal(sig syscall.Signal) error
@@ -204,21 +204,19 @@ type Handle interface {
 // a time for each copy. Exec may overlap with anything, so that a slow check never delays
 // a restart.
 type Driver interface {
-	// Start launches start number n of a copy and returns once its exec has succeeded. The
-	// first start of a Spec prepares directories, users and output files, so that later
-	// starts of an equal Spec need only the exec. The start is recorded before the exec, so
-	// that a later agent's Adopt finds it.
+	// Start starts a copy for the nth time, and returns once its exec has succeeded. The first start of a Spec prepares
+	// directories, users and output files, so that later starts of an equal Spec need only the exec. The start is recorded
+	// before the exec, so that a later agent can adopt the copy.
 	Start(ctx context.Context, spec Spec, n int) (Handle, error)
-	// Adopt returns every copy that an earlier agent left running, found by its record or
-	// its mark. It restarts and stops none. It is called once, before any Start.
+	// Adopt returns every copy that an earlier agent left running. It finds them by the records of their starts, or by a
+	// marker on the running copy. It neither restarts nor stops any. It is called once, before any Start.
 	Adopt(ctx context.Context) ([]Handle, error)
 	// Exec runs a command as the copy would (same user, directory and
 	// environment) and returns its combined output, at most 4 KiB, for exec
 	// checks.
 	Exec(ctx context.Context, spec Spec, argv []string) ([]byte, error)
-	// Purge removes everything the host keeps for a copy that does not run: its
-	// output and its directory, which package removed keeps for some days if it holds
-	// files.
+	// Purge removes everything the host keeps for a copy that does not run: its output and its directory. A directory that
+	// holds files is kept aside for some days, by the Go package "removed".
 	Purge(ctx context.Context, id CopyID) error
 }
 
@@ -229,10 +227,9 @@ type Dirs interface {
 	CopyDir(id CopyID) string
 	// FilesOwner returns the owner that a copy's files must have before its first start.
 	FilesOwner(spec Spec) (uid, gid int, err error)
-	// ReplaceDir replaces the directory of a stopped copy by the directory named with,
-	// which must be on the same file system. An empty name leaves the copy without one. The
-	// old directory is removed as by Purge. The change is durable when ReplaceDir returns
-	// nil.
+	// ReplaceDir replaces the directory of a stopped copy by the given directory, which must be on the same file system. An
+	// empty path leaves the copy without a directory. The old one is removed as by Driver.Purge. The change is durable when
+	// ReplaceDir returns nil.
 	ReplaceDir(ctx context.Context, id CopyID, with string) error
 }
 

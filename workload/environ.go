@@ -12,9 +12,9 @@ const PlainPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 // StateDirVar is the variable that holds the copy's state directory if its app gives STATE_DIR another value.
 const StateDirVar = "GANGLION_STATE_DIR"
 
-// Environ returns the sorted environment of start number n of a copy: Env (with PORT_*),
-// the copy's names, STATE_DIR, a lease's token, RUNTIME_DIRECTORY and a plain PATH. The user
-// may override the last two, and in an image STATE_DIR, but not GANGLION_*.
+// Environ returns the sorted environment for the nth start of a copy. To s.Env it adds the GANGLION_* variables, such as the
+// copy's identity and its lease's token, and STATE_DIR, RUNTIME_DIRECTORY and a default PATH. The user may override PATH and
+// RUNTIME_DIRECTORY, and for an image also STATE_DIR, but never GANGLION_*.
 func (s Spec) Environ(host string, n int, stateDir string) []string {
 	env := make([]string, 0, len(s.Env)+8)
 	for k, v := range s.Env {

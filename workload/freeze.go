@@ -5,17 +5,17 @@ import "context"
 // Freezer is an optional interface of a Driver whose service manager restarts copies (Spec.SelfHeal). It lets a hard
 // freeze (ganglion freeze) turn those restarts off. Freeze may be called from any goroutine.
 type Freezer interface {
-	// Freeze disables the manager's restarts for the apps that held selects, and enables them
-	// for all others. This applies to running copies when Freeze returns, and to later copies
-	// from their start. held may be called from any goroutine and must not block. Call Freeze
-	// after Adopt, and again whenever held's answers change.
+	// Freeze disables the service manager's restarts for the apps for which the callback returns true, and enables them for
+	// all others. This applies to running copies when Freeze returns, and to later copies from their start. The callback may
+	// be called from any goroutine and must not block. Call Freeze after Adopt, and again whenever the callback's answers
+	// change.
 	Freeze(ctx context.Context, held func(app string) bool) error
 }
 
 // Freezable is an optional interface of a Handle whose keeper process restarts the copy. It lets a hard freeze turn
 // those restarts off.
 type Freezable interface {
-	// Freeze sets whether the keeper leaves restarts to the agent. It returns once the keeper
-	// has accepted that, or ctx ends.
+	// Freeze tells the keeper process to leave restarts of the copy to the agent (true), or to resume them (false). It
+	// returns once the keeper has accepted that, or ctx ends.
 	Freeze(ctx context.Context, hold bool) error
 }

@@ -21,9 +21,9 @@ const (
 )
 
 const (
-	firstProbeInterval = 100 * time.Millisecond // the interval between the first probes of a start; it doubles up to Every
-	// maxInconclusive is how long all probes of a check may be Unknown before they count as failed, since the copy
-	// itself may be what keeps its host busy.
+	firstProbeInterval = 100 * time.Millisecond // initial interval between probes after a start; doubles up to CheckPolicy.Every
+	// maxInconclusive is how long all probes of a check may be inconclusive before they count as failed. A busy host excuses
+	// them only for so long, because the copy itself may be causing the load.
 	maxInconclusive = time.Minute
 	// doubtAfter is how long a check may go without a pass before traffic is steered away from the copy. With the
 	// default interval, that happens at the second probe.
@@ -35,19 +35,19 @@ type healthTracker struct {
 	began   time.Time
 	policy  Policy
 	checks  []checkState
-	adopted bool // the copy was adopted, so it started before began
+	adopted bool // the copy was adopted from an earlier agent, so it ran before the tracking began
 }
 
 type checkState struct {
 	due               time.Time
 	inFlight          bool
 	tries             int
-	passed            bool // it has passed at least once in this start; for a check that selects: it has had a result
+	passed            bool // the check has passed since this start; a port-selecting check needs only a result
 	selected          bool
-	unhealthy         bool      // the check has failed Failures times in a row
+	unhealthy         bool      // the check has failed CheckPolicy.Failures times in a row
 	fails             int       // failures in a row after the grace period
 	timeouts          int       // how many of the latest failures were timeouts
-	inconclusiveSince time.Time // since when all probes have been Unknown; zero if the last was not
+	inconclusiveSince time.Time // start of the current run of inconclusive probes; zero if the last was conclusive
 	notPassedSince    time.Time // since when no probe has passed; zero if the last one did
 	doubtful          bool      // no probe has passed for doubtAfter
 	why               string
@@ -123,14 +123,14 @@ func (h *healthTracker) recordProbeResult(now time.Time, in Probed) {
 			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
 	default:
-		if !c.passed && !h.adopted { // without a reason for being unready, an adopted copy keeps serving
+		if !c.passed && !h.adopted { // set no reason for an adopted copy: it keeps its traffic as long as it has none
 			c.why = p.Name + ": " + in.Why + "; the host is busy"
 		}
 	}
 
 	c.due = now.Add(p.Every)
-	// A start is watched closely until the first success, so that a copy which
-	// is up in 300 ms is ready in 300 ms and not at the second probe.
+	// Probe often until the first success, so that a copy that is up after 300 ms is ready then, and not a whole check
+	// interval later.
 	if (!c.passed || p.Selects != "" && !c.selected) && c.tries < 16 {
 		c.due = now.Add(min(p.Every, firstProbeInterval<<(c.tries-1)))
 	}
@@ -146,8 +146,8 @@ func (h *healthTracker) isReady(now time.Time) bool {
 	return now.Sub(h.began) >= h.policy.Settle
 }
 
-// trafficDivertReason names a check that has not passed lately, or returns "". Unlike failingCheck, it makes no allowance for a
-// busy host, because it only steers traffic and restarts nothing.
+// trafficDivertReason returns why traffic should avoid the copy, if a check has not passed lately, and otherwise "". Unlike
+// failingCheck, it makes no allowance for a busy host, because it only steers traffic and restarts nothing.
 func (h *healthTracker) trafficDivertReason() string {
 	for i := range h.checks {
 		if h.checks[i].doubtful {

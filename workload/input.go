@@ -21,7 +21,7 @@ type Target struct {
 	Version    string
 	Generation uint64
 	Policy     Policy
-	Stopped    string // why it should not run although it is placed; empty: it should run
+	Stopped    string // why the copy should not run although it is placed here; empty if it should run
 	Continues  Continues
 }
 
@@ -32,10 +32,9 @@ type Input interface{ input() }
 type (
 	// Want sets the desired state of the copy. A nil Target means that this host should not have the copy.
 	Want struct{ Target *Target }
-	// Adopted is a copy that an earlier agent left running. Only Recalled may come before
-	// it.
+	// Adopted reports a copy that an earlier agent left running. The only input that may precede it is Recalled.
 	Adopted struct{ Instance Instance }
-	// Recalled is the state that an earlier agent saved. No other input may come before it.
+	// Recalled passes in the supervisor state that an earlier agent saved. No other input may come before it.
 	Recalled struct{ Memory Memory }
 	// Started reports that a Start action has succeeded.
 	Started struct{ Instance Instance }
@@ -57,12 +56,12 @@ type (
 		Signalled bool
 		Err       error
 	}
-	// Probed is the result of probing check number Check.
+	// Probed reports the result of one probe. Its field Check is the index in Policy.Checks.
 	Probed struct {
 		Check   int
 		Outcome Outcome
 		Why     string
-		Timeout bool // it failed because no answer came in time
+		Timeout bool // the probe failed because no answer came in time
 	}
 	// RestartAsked asks for a restart now, regardless of back-off. Why becomes the reason
 	// of the stop; the default is "asked to restart".
@@ -102,8 +101,8 @@ const (
 	FailedTaken
 )
 
-// Output is the result of a Step: the actions in order, and the latest time for the next
-// Step (zero: none is needed).
+// Output is the result of Supervisor.Step: the actions to perform, in order, and the time by which Step must be called again
+// (zero if there is no deadline).
 type Output struct {
 	Actions []Action
 	Wake    time.Time
@@ -113,23 +112,23 @@ type Output struct {
 type Action interface{ action() }
 
 type (
-	// Emit asks to record an event. It comes before the Start that it leads to, and must
-	// not delay it.
+	// Emit asks the caller to record an event. If a Start action follows, the recording must not delay it.
 	Emit struct{ Note Note }
-	// Start asks the caller to perform start number N, and to answer with Started or StartFailed. Fast marks an
-	// immediate restart, whose exec no check may delay. Clean asks to delete the scratch files of a copy that keeps
-	// failing.
+	// Start asks the caller to start the copy for the Nth time, and to answer with Started or StartFailed. Fast marks an
+	// immediate restart, which no check before the exec may delay. Clean asks to first delete the files that the copy wrote
+	// outside its volumes, because it keeps failing.
 	Start struct {
 		N     int
 		Fast  bool
 		Clean bool
 	}
-	// Stop asks the caller to stop the running copy by Rule, and to answer with StopEnded.
+	// Stop asks the caller to stop the running copy with the signal and grace period in Rule, and to answer with StopEnded.
 	Stop struct{ Rule StopRule }
 	// Reload asks the caller to replace the secrets of the running copy, to send it SIGHUP if Signal is set, and to
 	// answer with Reloaded.
 	Reload struct{ Signal bool }
-	// Probe asks the caller to run check number Check once, and to answer with Probed.
+	// Probe asks the caller to run one health check once, and to answer with Probed. Its field Check is the index in
+	// Policy.Checks.
 	Probe struct{ Check int }
 )
 
@@ -156,24 +155,24 @@ const (
 	NoteSelected   NoteKind = "selected"
 	NoteDeselected NoteKind = "deselected"
 
-	NoteAfterTimeout NoteKind = "after_timeout" // recorded by the caller, which does the waiting
-	NoteFilesKept    NoteKind = "files_kept"    // also recorded by the caller
+	NoteAfterTimeout NoteKind = "after_timeout" // the wait for the copy's dependencies timed out; recorded by the Supervisor's caller
+	NoteFilesKept    NoteKind = "files_kept"    // a volume update left some files as they were; recorded by the Supervisor's caller
 )
 
 // Note is an event in the life of a copy. Its Kind decides which fields are set.
 type Note struct {
 	Kind     NoteKind
-	Cause    NoteKind      // the last event of that kind led to this one; empty: none did
-	Instance Instance      // started, ready, restarted: the new instance; else the last one
-	Exit     Exit          // exited, fenced, stopped
-	After    time.Duration // ready: since the start; restarted: since the end before it
-	By       string        // restarted: "agent", "pid1" or "keeper"
-	Why      string        // unhealthy, stopped, needs_human, deselected
-	Check    string        // unhealthy: which check
-	Count    int           // unhealthy: failures in a row; needs_human: restarts within the window
+	Cause    NoteKind      // kind of the earlier event that caused this one (the latest of that kind), if any
+	Instance Instance      // the new instance for started, ready and restarted events; otherwise the last one
+	Exit     Exit          // how the process ended; set for exited, fenced and stopped events
+	After    time.Duration // time from the start to a ready event, or from the last exit to a restarted event
+	By       string        // who restarted the copy: "agent", "pid1" or "keeper"
+	Why      string        // the reason, for unhealthy, stopped, needs_human and deselected events
+	Check    string        // name of the failing check, for an unhealthy event
+	Count    int           // consecutive check failures (unhealthy), or restarts in the window (needs_human)
 
-	Signalled bool   // reloaded
-	Port      string // selected, deselected
+	Signalled bool   // for a reloaded event: the copy was sent SIGHUP
+	Port      string // the port for which the copy was selected or deselected
 }
 
 func (o *Output) emit(n Note) { o.Actions = append(o.Actions, Emit{Note: n}) }

@@ -10,14 +10,13 @@ import (
 // copy below a keeper: a process separate from the agent that stops the copy when the lease expires, even if the agent
 // has died.
 type Lease struct {
-	// Token is the fencing token: the log index of the grant, GANGLION_TOKEN in
-	// the copy's environment. Later grants have higher ones.
+	// Token is the fencing token: the Raft log index at which the lease was granted, so later grants have higher tokens. The
+	// copy gets it as GANGLION_TOKEN.
 	Token uint64 `json:"token"`
 	// Deadline is the time since boot at which the copy is killed. All its processes are gone within the kill allowance
 	// (K) after that.
 	Deadline time.Duration `json:"deadline"`
-	// Fence is how long before Deadline the stop signal is sent: the stop rule's
-	// grace, at most MaxFence.
+	// Fence is how long before Deadline the stop signal is sent. It is the app's stop grace period, capped at MaxFence.
 	Fence time.Duration `json:"fence"`
 	// Signal is the stop signal of the copy's StopRule.
 	Signal syscall.Signal `json:"signal"`
@@ -27,17 +26,17 @@ type Lease struct {
 // only to requested stops.
 const MaxFence = 3 * time.Second
 
-// Live reports whether more than Fence of the lease is left at now, on CLOCK_BOOTTIME.
-// With less, a new copy would be stopped at once.
+// Live reports whether the lease has enough time left to start a copy; now is on CLOCK_BOOTTIME. With l.Fence or less left,
+// a new copy would be stopped at once.
 func (l Lease) Live(now time.Duration) bool { return now < l.Deadline-l.Fence }
 
 // Leased is implemented by the Handle of a copy under a lease. Its methods may be called
 // from any goroutine.
 type Leased interface {
-	// Extend moves the deadline, and returns once the keeper has accepted it or ctx ends.
-	// It fails without effect for an earlier deadline, another token or an ended keeper.
+	// Extend moves the lease's deadline, and returns once the keeper process has accepted it or ctx ends. It fails without
+	// effect if the deadline is earlier than the current one, the token does not match, or the keeper has exited.
 	Extend(ctx context.Context, token uint64, deadline time.Duration) error
-	// Lease returns the lease as the keeper holds it now.
+	// Lease returns the lease with the deadline that the keeper process currently enforces.
 	Lease() Lease
 }
 

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Memory is the part of a Supervisor's state that no driver can restore. With it, the
-// back-off and the success of a job survive a restart of the agent.
+// Memory is the part of a Supervisor's state that the agent saves, because no driver can restore it. With it, the back-off
+// and the success of a job survive a restart of the agent.
 type Memory struct {
 	Generation uint64
 	Up         bool        // an instance of the generation is running
@@ -15,20 +15,20 @@ type Memory struct {
 	Began      time.Time   // when the running instance of a job began; zero: none
 	Tries      int         // failed runs of a job
 	GaveUp     bool        // the job is not tried again
-	Failed     bool        // the generation cannot work as it is
+	Failed     bool        // this generation of the copy has failed, and cannot work without a change
 	Streak     int         // restarts since the last stable period
 	Restarts   []time.Time // the times of the last restarts, for the restart window; read-only
 	RetryAt    time.Time   // when the back-off ends; zero: none
 	Why        string      // why the copy does not run
 	OOM        OOM         // the OOM kill, if any, of the exit that Why describes
-	Held       bool        // it has ended, and a hard freeze keeps it from being restarted
+	Held       bool        // the copy has exited, and a hard freeze keeps it from being restarted
 	Completed  uint64      // the last generation that ran to completion; 0: none
-	// ReloadedFrom is the generation under which the driver started the running instance, if a reload has since given
-	// it another. Version is then the instance's current version.
+	// ReloadedFrom is set if the running instance was reloaded to a newer generation. It is the generation with which the
+	// driver started the instance, and Version is the version after the reload.
 	ReloadedFrom uint64
 	Version      string
-	// Begun is the last generation that may have started, for a job that must never be retried. The caller saves it
-	// before the start, and it survives a reboot. Supervisor.Memory leaves it 0.
+	// Begun is set for a job that must never be retried, and is the last generation whose start was attempted. The caller
+	// saves it before the start, and it survives a reboot. Supervisor.Memory leaves it 0.
 	Begun uint64
 }
 
@@ -53,7 +53,7 @@ func (s *Supervisor) Memory() Memory {
 	return m
 }
 
-// Equal reports whether two memories are equal.
+// Equal reports whether two saved supervisor states are equal.
 func (m Memory) Equal(o Memory) bool {
 	same := slices.EqualFunc(m.Restarts, o.Restarts, time.Time.Equal) && m.RetryAt.Equal(o.RetryAt) && m.Began.Equal(o.Began)
 	m.Restarts, o.Restarts, m.RetryAt, o.RetryAt = nil, nil, time.Time{}, time.Time{}
@@ -82,7 +82,7 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	}
 
 	if m.Generation != s.generation {
-		if s.want.Policy.MayEnd { // a service runs again after a boot
+		if s.want.Policy.MayEnd { // a service that has exited with 0 runs again after a reboot, unlike a job
 			s.completed = 0
 		}
 		return

@@ -25,8 +25,7 @@ type Observed struct {
 // OpKind is the kind of an operation on a copy.
 type OpKind string
 
-// The operations. OpKeep changes nothing in a running copy, and OpStop without a
-// desired copy is a removal.
+// The operations. OpKeep leaves a running copy as it is. OpStop for a copy that this host should not have removes that copy.
 const (
 	OpStart   OpKind = "start"
 	OpKeep    OpKind = "keep"
@@ -42,9 +41,9 @@ type Op struct {
 	Why  string
 }
 
-// Plan compares the desired copies with the running ones. Each running instance gets
-// exactly one operation. So does each copy that should run, apart from an OpStop for each
-// duplicate. The result is ordered by copy, with duplicates first so that they stop first.
+// Plan compares the desired copies with the running ones. Each running instance gets exactly one operation, and so does each
+// copy that should run but does not. If a copy has several instances, the duplicates get an OpStop. The result is ordered by
+// copy, with duplicates first so that they stop first.
 func Plan(desired []Desired, observed []Observed) []Op {
 	running := map[CopyID][]Observed{}
 	for _, o := range observed {

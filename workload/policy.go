@@ -23,17 +23,18 @@ const (
 
 // Policy holds the settings of an app that Supervisor needs.
 type Policy struct {
-	Once       bool          // the app is a job: an exit with code 0 is final, and so is exceeding Limit
-	MayEnd     bool          // for a service: an exit with code 0 is final until the next boot
+	Once       bool          // the app is a job: it is not restarted after exit code 0, or after Limit retries
+	MayEnd     bool          // the app is a service that, after exit code 0, is not restarted until the next boot
 	Timeout    time.Duration // for a job: the longest run time of one instance; 0: no limit
-	Limit      int           // restarts within Window before needs_human; for a job, in total, and may be 0
+	Limit      int           // restarts within Window before an alert (needs_human); for a job, total retries, or 0
 	Window     time.Duration //
-	BackoffMax time.Duration // longest wait between restarts, and the wait of a copy over its limit
+	BackoffMax time.Duration // longest wait between restarts; always used once the restart limit is exceeded
 	Stable     time.Duration // being ready for this long resets the back-off
-	Settle     time.Duration // a copy without checks is ready after so long
+	Settle     time.Duration // how long a copy without health checks must run to count as ready
 	Stop       StopRule
 	Checks     []CheckPolicy
-	// Patient means that failing checks neither stop nor fail a generation that has never been ready.
+	// Patient lets a copy start slowly: until its generation has first been ready, failing checks neither stop it nor mark
+	// it as failed.
 	Patient bool
 }
 
@@ -45,18 +46,18 @@ type StopRule struct {
 
 // CheckPolicy holds the timing of one health check, and the effect of its failures.
 type CheckPolicy struct {
-	Name     string // for people: "http /healthz"
+	Name     string // display name, such as "http /healthz"
 	Every    time.Duration
 	Timeout  time.Duration
 	Grace    time.Duration // failures count only after this time since the start
-	Failures int           // consecutive failures that make it unhealthy
+	Failures int           // number of consecutive failures that make the copy unhealthy
 	Live     bool          // whether an unhealthy copy is also restarted
-	GraceKey string        // the key by which users set Grace; empty: check.grace
-	Selects  string        // see intent.Check
+	GraceKey string        // name of the setting for Grace, for messages; empty means "check.grace"
+	Selects  string        // the port whose connections go only to copies that pass this check; see intent.Check
 }
 
-// PolicyOf returns the policy of an app. Its Checks line up with Probes(app). Unset values
-// get the defaults of docs/fields.md.
+// PolicyOf returns the policy of an app. Its Checks have the same order as the result of Probes(app). Unset values get the
+// defaults of docs/fields.md.
 func PolicyOf(app intent.App) (Policy, error) {
 	signal, err := ParseSignal(cmp.Or(app.Stop.Signal, "SIGTERM"))
 	if err != nil {

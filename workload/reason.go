@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Reason joins two explanations of a failure: said, which Cause took from the program's output, and why, from a Status.
-// Either may be empty. A real cause comes first, followed by how the program exited. Output that names no cause follows
-// why in parentheses instead.
+// Reason joins two explanations of a failure: a line that the function Cause picked from the program's output, and a
+// Status.Why. Either may be empty. If the line is an error message and the program has exited, the result is "LINE (how it
+// exited)". Otherwise it is "STATUS (it wrote: LINE)".
 func Reason(said, why string) string {
 	switch {
 	case said == "" || strings.Contains(why, said):
@@ -21,7 +21,7 @@ func Reason(said, why string) string {
 	return why + " (" + wrotePrefix + strings.TrimPrefix(said, wrotePrefix) + ")"
 }
 
-// Ended reports whether why, a Status.Why, describes an exit and has no cause from the program's output yet.
+// Ended reports whether a Status.Why text describes an exit, and does not yet begin with a cause from the program's output.
 func Ended(why string) bool {
 	for _, begin := range []string{"exit ", "ended ", "exited "} { // an earlier release saved "exited "
 		if strings.HasPrefix(why, begin) {
@@ -37,7 +37,7 @@ func describeExit(e Exit) string {
 	if e.Ran > 10*time.Second {
 		ran = e.Ran.Round(time.Second)
 	}
-	if e.OOM.Killed { // Ended does not match it, so the program's output does not come first
+	if e.OOM.Killed { // omit the prefix that Ended matches, so that Reason puts the OOM kill first
 		return e.OOM.String() + ", after " + ran.String()
 	}
 	return Brief(e) + " after " + ran.String()

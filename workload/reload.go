@@ -8,19 +8,19 @@ import (
 // value allows none.
 type Continues struct {
 	Since  uint64 // instances of this generation or a later one can be reloaded
-	Signal uint64 // an instance of an earlier generation than this one needs SIGHUP
+	Signal uint64 // an instance of a generation before this one needs a SIGHUP when it is reloaded
 }
 
-// Allows reports whether an instance of generation from can become generation to.
+// Allows reports whether a reload can move a running instance from one generation to the other.
 func (c Continues) Allows(from, to uint64) bool { return c.Since != 0 && c.Since <= from && from < to }
 
-// reloadSettle is how long a copy has to act on new secrets before its checks judge it. A check
-// that came sooner could pass with the old ones.
+// reloadSettle is how long health checks wait after a reload, so that the copy can load its new secrets. An earlier check
+// could pass while the copy still uses the old ones.
 const reloadSettle = 500 * time.Millisecond
 
 // reloadState tracks the reloads of the running instance's secrets.
 type reloadState struct {
-	from   uint64 // the generation that the driver started; 0: the instance was not reloaded
+	from   uint64 // the instance's generation before its first reload; 0 if it was never reloaded
 	failed string // why the reload to the current generation failed
 }
 
@@ -35,8 +35,8 @@ func withVersion(inst Instance, version string, generation uint64) *Instance {
 	return &inst
 }
 
-// replacementInstance returns the instance that PID 1 or a keeper process started in place of gone, or nil. Drivers know
-// nothing of reloads, so the successor inherits gone's version and generation.
+// replacementInstance returns the instance that systemd or a keeper process started in place of the one that exited, or nil.
+// Drivers know nothing of reloads, so the new instance is given the version and generation of the old one.
 func replacementInstance(gone *Instance, exit Exit) *Instance {
 	if exit.Successor == nil {
 		return nil

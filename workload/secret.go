@@ -11,8 +11,8 @@ import (
 // Secret is the value of a secret for one copy. It exists only in memory: no record of a Spec
 // holds it, and fmt prints only its name.
 type Secret struct {
-	Name  string // the name of its file; empty for a variable without a file, whose text contains the values of secrets
-	Env   string // a variable that holds the value too; empty: none
+	Name  string // the secret's file name; empty for an environment variable that only embeds secrets
+	Env   string // name of an environment variable that also gets the value; empty: none
 	Value []byte
 }
 
@@ -26,12 +26,12 @@ func EqualSecrets(a, b []Secret) bool {
 	return slices.EqualFunc(a, b, func(x, y Secret) bool { return x.Name == y.Name && x.Env == y.Env && bytes.Equal(x.Value, y.Value) })
 }
 
-// SecretNamesVar lists the variables of a copy that hold secrets, separated by commas. A driver
-// that rebuilds a Spec from a process leaves those variables out.
+// SecretNamesVar is the environment variable that lists, separated by commas, which of a copy's other variables hold
+// secrets. A driver that rebuilds a Spec from a process leaves those variables out.
 const SecretNamesVar = "GANGLION_SECRET_ENV"
 
-// SecretEnviron returns the variables that hold secrets, and SecretNamesVar. It returns nil if
-// there are none. Drivers add them to Environ, and never write them to a disk.
+// SecretEnviron returns the environment variables that hold secrets, followed by SecretNamesVar, which lists their names. It
+// returns nil if there are none. Drivers add them to the result of Spec.Environ, and never write them to a disk.
 func (s Spec) SecretEnviron() (env []string) {
 	var names []string
 	for _, secret := range s.Secrets {
@@ -63,7 +63,7 @@ func DeclaredEnv(environ []byte) map[string]string {
 			env[name] = value
 		}
 	}
-	hidden := "," + env[SecretNamesVar] + ",STATE_DIR,PATH," // a name may hold commas
+	hidden := "," + env[SecretNamesVar] + ",STATE_DIR,PATH," // searched as a string, not split, because a variable's name may contain commas
 	maps.DeleteFunc(env, func(name, _ string) bool {
 		return strings.Contains(hidden, ","+name+",") || strings.HasPrefix(name, "GANGLION_")
 	})
@@ -75,7 +75,7 @@ type SecretsDriver interface {
 	SecretFiles() SecretFiles
 }
 
-// FilesKeeper is an optional interface of SecretFiles that also stores those files of an app that contain secrets.
+// FilesKeeper is an optional interface of SecretFiles, for an app's own files that have secrets embedded in them.
 type FilesKeeper interface {
 	// ReserveFiles returns the user of a copy, and the path of an in-memory directory for its files that contain
 	// secrets. The caller creates that directory. dir is empty if the host has no such place. The user and the path

@@ -15,7 +15,7 @@ func SecretMark(name string) string { return markDelimiter + name + markDelimite
 // HasSecretMark reports whether text holds a SecretMark.
 func HasSecretMark(text string) bool { return strings.Contains(text, markDelimiter) }
 
-// ReplaceMarks returns text with each SecretMark replaced by the result of with for its name.
+// ReplaceMarks returns text with each SecretMark replaced by what the callback returns for the secret's name.
 func ReplaceMarks(text string, with func(name string) string) string {
 	parts := strings.Split(text, markDelimiter)
 	for i := 1; i < len(parts); i += 2 {
@@ -24,8 +24,8 @@ func ReplaceMarks(text string, with func(name string) string) string {
 	return strings.Join(parts, "")
 }
 
-// Reveal returns text with each SecretMark replaced by the secret's value. The mark of a secret that s lacks stays, so
-// that the exec fails.
+// Reveal returns text with each SecretMark replaced by the secret's value. If s lacks a secret, its marker stays, and the
+// marker's NUL bytes make the exec fail.
 func (s Spec) Reveal(text string) string {
 	return ReplaceMarks(text, func(name string) string {
 		if i := slices.IndexFunc(s.Secrets, func(x Secret) bool { return x.Name == name }); i >= 0 {
@@ -35,7 +35,7 @@ func (s Spec) Reveal(text string) string {
 	})
 }
 
-// RevealAll is Reveal for the words of a command.
+// RevealAll returns the words of a command with each SecretMark replaced by the secret's value.
 func (s Spec) RevealAll(words []string) []string {
 	words = slices.Clone(words)
 	for i := range words {

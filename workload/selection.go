@@ -2,9 +2,9 @@ package workload
 
 import "time"
 
-// recordPortSelectorResult records the result of a check that selects the copy for a port. A negative answer ends the
-// selection at once, because another copy may have the role by now. Timeouts end it only after p.Failures in a row,
-// because the copy may just be busy.
+// recordPortSelectorResult records the result of a check that decides whether the copy serves a port, for example as a
+// primary. A negative answer deselects the copy at once, because another copy may have that role by now. Timeouts deselect
+// it only after p.Failures in a row, because the copy may just be busy.
 func (c *checkState) recordPortSelectorResult(in Probed, p CheckPolicy) {
 	switch in.Outcome {
 	case Passed:
@@ -17,7 +17,7 @@ func (c *checkState) recordPortSelectorResult(in Probed, p CheckPolicy) {
 	}
 }
 
-// selectedPorts returns the ports whose checks select the copy.
+// selectedPorts returns the ports that the copy is selected to serve, because it passes their checks.
 func (h *healthTracker) selectedPorts() (ports []string) {
 	for i := range h.checks {
 		if h.checks[i].selected {
@@ -27,7 +27,7 @@ func (h *healthTracker) selectedPorts() (ports []string) {
 	return ports
 }
 
-// onProbed records the result of a probe, and emits a change of the selection.
+// onProbed records the result of a probe, and emits an event if it has selected or deselected the copy for a port.
 func (s *Supervisor) onProbed(now time.Time, in Probed, out *Output) {
 	if s.inst == nil || in.Check < 0 || in.Check >= len(s.health.checks) {
 		return
@@ -35,7 +35,7 @@ func (s *Supervisor) onProbed(now time.Time, in Probed, out *Output) {
 	c, p := &s.health.checks[in.Check], s.health.policy.Checks[in.Check]
 	before := *c
 	switch s.health.recordProbeResult(now, in); {
-	case c.selected == before.selected, s.health.adopted && !before.passed: // an earlier agent has already emitted an adopted copy's selection
+	case c.selected == before.selected, s.health.adopted && !before.passed: // no change, or an adopted copy's first result, which an earlier agent has reported
 	case c.selected:
 		out.emit(Note{Kind: NoteSelected, Cause: s.restartCause, Instance: *s.inst, Port: p.Selects})
 	default:

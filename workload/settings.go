@@ -2,15 +2,14 @@ package workload
 
 import "strconv"
 
-// Settings are the attributes of a copy's processes that its app asks for. The zero value is
-// the default of each.
+// Settings are the process attributes that an app declares for its copies. Each field's zero value selects its default.
 type Settings struct {
-	Umask         string `json:"umask,omitempty"`          // octal; empty: DefaultUmask
-	OpenFiles     int    `json:"open_files,omitempty"`     // soft and hard limit; 0: the driver's own
+	Umask         string `json:"umask,omitempty"`          // the umask in octal; empty means DefaultUmask
+	OpenFiles     int    `json:"open_files,omitempty"`     // soft and hard limit of open files; 0 means the driver's default
 	RuntimeDir    string `json:"runtime_dir,omitempty"`    // name of the copy's directory in /run; empty: none
 	LowPorts      bool   `json:"low_ports,omitempty"`      // the copy may bind ports below 1024
 	NoCore        bool   `json:"no_core,omitempty"`        // the copy has secrets, and leaves no core dump
-	WritableFiles string `json:"writable_files,omitempty"` // a directory outside the copy's own that a copy without an image may write to
+	WritableFiles string `json:"writable_files,omitempty"` // an extra directory that a copy without an image may write to
 }
 
 // NoCoreLimit is the RLIMIT_CORE for Settings.NoCore. It is too small for a core file. Unlike 0, it also prevents a

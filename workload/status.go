@@ -5,24 +5,24 @@ import "time"
 // Status is a Supervisor's view of its copy.
 type Status struct {
 	State      State
-	Instance   *Instance // nil: the copy does not run. Read-only
+	Instance   *Instance // the running instance, or nil; the caller must not modify it
 	Generation uint64    // the generation that the supervisor is working on
-	Born       time.Time // when the work on that generation began
-	Starts     int       // how often that generation was started
+	Born       time.Time // when the supervisor began to work on the current generation
+	Starts     int       // how often the current generation has been started
 	Ready      bool
 	ReadySince time.Time // zero if not ready
-	Selected   []string  // the ports whose checks select it, if it is ready
-	Failed     bool      // this generation cannot work as it is
-	SlowStart  bool      // the checks fail, and only Policy.Patient keeps the copy from having failed
+	Selected   []string  // the ports that the copy serves because it passes their checks; empty unless ready
+	Failed     bool      // this generation of the copy has failed, and cannot work without a change
+	SlowStart  bool      // the checks fail, but Policy.Patient gives the copy more time to start
 	Completed  uint64    // the last generation that ran to completion; 0: none
 	PortTaken  bool      // a dynamic port is held by something else
 	Failures   int       // consecutive failures of the check that has failed longest
 	Timeouts   int       // how many of the latest failures were timeouts
-	Doubt      string    // why traffic should avoid a copy that is ready, or was ready when it was adopted
+	Doubt      string    // why traffic should avoid the copy, although it is ready or was when it was adopted
 	Crashes    Crashes
-	Lapse      Lapse  // the lapse after the generation's longest ready period since the agent started; zero: none
-	Why        string // why it does not run, or is not ready; empty if it is
-	OOM        OOM    // the OOM kill, if any, of the generation's last finished run; it stays set during the next run
+	Lapse      Lapse  // how this generation's longest ready period under this agent ended; zero if none has
+	Why        string // why the copy does not run, or is not ready; empty if it is ready
+	OOM        OOM    // set if this generation's last run was OOM-killed; stays set during the next run
 }
 
 // Lapse records that a ready copy exited by itself or failed its checks.
@@ -31,8 +31,8 @@ type Lapse struct {
 	Why   string
 }
 
-// recordLossOfReadiness notes that a ready copy stopped being ready at now. It keeps the lapse that
-// ended the longest time of being ready.
+// recordLossOfReadiness notes that a ready copy stopped being ready at now. It overwrites l only if the copy had been ready
+// for at least as long as l records.
 func (l *Lapse) recordLossOfReadiness(now, readySince time.Time, why string) {
 	if after := now.Sub(readySince); !readySince.IsZero() && after >= l.After {
 		*l = Lapse{after, why}
@@ -50,7 +50,7 @@ func (s *Supervisor) Status() Status {
 		Ready:      !s.readySince.IsZero() && s.inFlight != StateStopping,
 		ReadySince: s.readySince,
 		Failed:     s.failure.generationFailed,
-		SlowStart:  s.startsSlowly(),
+		SlowStart:  s.isFailingChecksInSlowStart(),
 		Completed:  s.completed,
 		PortTaken:  s.failure.portTaken,
 		Lapse:      s.lapse,
@@ -106,13 +106,13 @@ func (s *Supervisor) nextWake(now time.Time) (at time.Time) {
 	case s.inFlight != "" || !s.hasTarget:
 		return at
 	case s.inst == nil:
-		if s.want != nil && s.want.Stopped == "" && !s.isFinished() && !s.heldByFreeze {
+		if s.want != nil && s.want.Stopped == "" && !s.hasCompletedOrGivenUp() && !s.heldByFreeze {
 			at = s.retryAt
 		}
 		return at
 	}
 
-	if s.retryAt.After(now) { // a stop has just failed: nothing else matters
+	if s.retryAt.After(now) { // a stop has just failed, and nothing else is due before it is retried
 		return s.retryAt
 	}
 

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// retryStop is the wait after a failed stop, and retryWaiting the wait after FailedWaiting or an expired lease. The
-// wait after FailedTaken grows from retryWaiting to retryTaken. A restart that is requested within fastWindow of an
-// exit is marked Start.Fast.
+// Retry delays. retryStop follows a failed stop. retryWaiting follows an expired lease, or a start that waits for a resource
+// (FailedWaiting). While a static port is in use (FailedTaken), the delay grows from retryWaiting to retryTaken. A restart
+// that is requested within fastWindow of an exit counts as immediate (Start.Fast).
 const (
 	retryStop    = time.Second
 	retryWaiting = 250 * time.Millisecond
@@ -27,23 +27,23 @@ type Supervisor struct {
 	jitter func() float64
 
 	want      *Target
-	hasTarget bool     // a Want has arrived; until then a running copy is left alone
-	stopRule  StopRule // the stop rule of the last target
+	hasTarget bool     // the desired state (a Want input) has arrived; until then a running copy is left alone
+	stopRule  StopRule // how to stop the copy, from the last non-nil Target
 
 	inst     *Instance
-	inFlight State // StateStarting or StateStopping during that action, StateRunning during a Reload; else empty
+	inFlight State // action in flight: StateStarting, StateStopping, or StateRunning for a reload; or ""
 	health   healthTracker
 	reload   reloadState
 
 	// These fields belong to the current generation.
 	generation      uint64
-	generationBegan time.Time // when work on it began, after the previous generation had stopped
+	generationBegan time.Time // when work on this generation began, after the previous one had stopped
 	starts          int       // start number of the last instance
 	run             jobTimeoutTimer
 	backoff         backoff
 	retryAt         time.Time // neither a start nor another try of a stop happens before this time
 	fastRestart     bool      // the next start follows an exit immediately
-	wasStable       bool      // the generation has been stable at least once
+	wasStable       bool      // this generation has stayed ready for Policy.Stable at least once
 	wasReady        bool      // the generation has been ready at least once
 	exitAt          time.Time // the time of the last exit, to measure how long the restart takes
 	restartCause    NoteKind  // the event that causes the next start; empty: it is a first start
@@ -55,8 +55,8 @@ type Supervisor struct {
 	oom             OOM // the OOM kill, if any, of the last run that ended
 
 	completed  uint64 // the last generation that ran to completion
-	recalled   Memory // saved by an earlier agent, for the generation it names
-	earlyExits []exitBeforeTarget
+	recalled   Memory // state saved by an earlier agent; restored only if its generation is still wanted
+	earlyExits []exitBeforeDesiredState
 
 	freeze            Freeze
 	heldByFreeze      bool // a hard freeze blocks the restart
@@ -64,23 +64,24 @@ type Supervisor struct {
 	restartAskedWhy   string
 	stopWhy           string
 	stopCause         NoteKind
-	readySince        time.Time // zero: not ready
+	readySince        time.Time // since when the copy has been ready; zero if it is not
 	emittedUnhealthy  bool
 	emittedNeedsHuman time.Time
 }
 
-// exitBeforeTarget is an exit that happened before the first Want. It is handled only once the target is known.
-type exitBeforeTarget struct {
+// exitBeforeDesiredState is an exit that happened before the supervisor got the copy's desired state. It is handled once that
+// state is known.
+type exitBeforeDesiredState struct {
 	gone *Instance
 	exit Exit
 }
 
 type failureState struct {
-	state                State // shown while the copy does not run: backoff, failed or pending
-	generationFailed     bool  // the generation cannot work as it is
+	state                State // the state to report while the copy does not run: backoff, failed or pending
+	generationFailed     bool  // this generation of the copy has failed, and cannot work without a change
 	portTaken            bool
-	needsCleanStart      bool      // the copy is over its restart limit without a stable period, so the next start is Clean
-	staticPortTakenSince time.Time // since when every start has ended in FailedTaken; zero: the last did not
+	needsCleanStart      bool      // the copy keeps crashing beyond its limit, so the next start drops its scratch files
+	staticPortTakenSince time.Time // since when every start has failed because a static port was in use; otherwise zero
 }
 
 // NewSupervisor returns a supervisor for a copy that has no process yet. jitter returns a random number in [0,1), by
@@ -94,7 +95,7 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	var out Output
 	switch in := in.(type) {
 	case Want:
-		s.onWant(now, in.Target, &out)
+		s.onDesiredState(now, in.Target, &out)
 	case Adopted:
 		s.onAdopted(now, in.Instance)
 	case Started:
@@ -106,7 +107,7 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 			s.onExited(now, in.Exit, &out)
 			break
 		}
-		s.earlyExits = append(s.earlyExits, exitBeforeTarget{s.inst, in.Exit})
+		s.earlyExits = append(s.earlyExits, exitBeforeDesiredState{s.inst, in.Exit})
 		s.inst = replacementInstance(s.inst, in.Exit)
 	case StopEnded:
 		s.onStopEnded(now, in, &out)
@@ -127,10 +128,11 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	return out
 }
 
-func (s *Supervisor) onWant(now time.Time, t *Target, out *Output) {
+func (s *Supervisor) onDesiredState(now time.Time, t *Target, out *Output) {
 	s.hasTarget, s.want = true, t
 
-	// Exits that came before the first target are replayed, from the first instance on.
+	// Handle the exits that arrived before the desired state was known. They are replayed in order, so go back to the
+	// instance that exited first.
 	missed := s.earlyExits
 	if s.earlyExits = nil; len(missed) > 0 {
 		s.inst = missed[0].gone
@@ -160,7 +162,7 @@ func (s *Supervisor) switchGeneration(now time.Time, t *Target, out *Output) {
 // frozenReason is the status text of a copy that has exited and is not restarted because of a hard freeze.
 const frozenReason = "it has ended, and restarts are frozen too: ganglion thaw"
 
-// Freeze says how far ganglion freeze applies to a copy. It blocks only automatic restarts.
+// Freeze says which automatic restarts of a copy the command "ganglion freeze" blocks. Requested restarts are never blocked.
 type Freeze struct {
 	Frozen bool // an unhealthy copy is not restarted
 	Hard   bool // an exited copy is not restarted either
@@ -205,7 +207,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 		s.why = "" // clear a start error; the reason of an exit stays until the copy is ready
 	}
 	if s.failure.state == StateFailed {
-		s.failure.generationFailed = false // it could not start, and now it did
+		s.failure.generationFailed = false // the failure was that it could not start, and now it has started
 	}
 	s.failure = failureState{generationFailed: s.failure.generationFailed}
 
@@ -217,7 +219,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 	note := Note{Kind: NoteStarted, Instance: inst}
 	if s.restartCause != "" {
 		note = Note{Kind: NoteRestarted, Cause: s.restartCause, Instance: inst, After: now.Sub(s.exitAt), By: "agent"}
-		if ran := inst.Since.Sub(s.exitAt); ran > 0 { // a driver returns some time after the exec
+		if ran := inst.Since.Sub(s.exitAt); ran > 0 { // measure up to the exec, because the driver returns some time after it
 			note.After = min(note.After, ran)
 		}
 	}
@@ -264,8 +266,8 @@ func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
 	}
 }
 
-// onExited handles an exit that no Stop requested. If PID 1 or a keeper has started a
-// successor, it counts the restart and supervises the successor.
+// onExited handles an exit that the supervisor did not request. If systemd or a keeper process has already restarted the
+// copy, it counts that restart and supervises the new instance.
 func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	if s.inst == nil {
 		return
@@ -274,7 +276,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	gone := *s.inst
 	s.exitAt, exit.Successor = now, replacementInstance(&gone, exit)
 	if !exit.At.IsZero() && exit.At.Before(now) {
-		s.exitAt = exit.At // when the driver saw it
+		s.exitAt = exit.At // use the earlier time at which the driver saw the exit
 	}
 
 	kind := NoteExited
@@ -283,7 +285,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 	out.emit(Note{Kind: kind, Cause: s.restartCause, Instance: gone, Exit: exit})
 
-	wasReady, slow := s.readySince, s.startsSlowly()
+	wasReady, slow := s.readySince, s.isFailingChecksInSlowStart()
 	s.inst, s.readySince, s.restartCause = nil, time.Time{}, kind
 
 	// The exit of an instance that is no longer wanted is no failure.
@@ -307,7 +309,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 
 	if !exit.Fenced {
 		s.lapse.recordLossOfReadiness(s.exitAt, wasReady, s.why)
-		s.failure.generationFailed = s.failure.generationFailed || slow // the failed checks of a slow start count now
+		s.failure.generationFailed = s.failure.generationFailed || slow // a copy that exits while it is allowed a slow start has failed after all
 		s.countFailure(now, out)
 	}
 
@@ -387,8 +389,8 @@ func (s *Supervisor) hasCompleted() bool {
 	return s.want != nil && (s.want.Policy.Once || s.want.Policy.MayEnd) && s.completed == s.generation && s.generation != 0
 }
 
-// isFinished reports whether the copy gets no more automatic starts: it has completed, or the job has given up.
-func (s *Supervisor) isFinished() bool { return s.hasCompleted() || s.gaveUp }
+// hasCompletedOrGivenUp reports whether the copy gets no more automatic starts: it has completed, or the job has given up.
+func (s *Supervisor) hasCompletedOrGivenUp() bool { return s.hasCompleted() || s.gaveUp }
 
 // stepTowardsTarget takes one step towards the target.
 func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
@@ -396,7 +398,7 @@ func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
 	case s.inFlight != "" || !s.hasTarget:
 	case s.inst != nil:
 		s.superviseRunning(now, out)
-	case s.want != nil && s.want.Stopped == "" && (s.restartAsked || !s.isFinished() && !now.Before(s.retryAt)):
+	case s.want != nil && s.want.Stopped == "" && (s.restartAsked || !s.hasCompletedOrGivenUp() && !now.Before(s.retryAt)):
 		if s.heldByFreeze = s.freeze.Hard && s.restartCause != "" && !s.restartAsked; s.heldByFreeze {
 			s.why = frozenReason
 			return
@@ -455,8 +457,8 @@ func (s *Supervisor) mayStartSlowly() bool {
 	return s.want != nil && s.want.Policy.Patient && !s.wasReady
 }
 
-// startsSlowly reports whether the running instance fails its checks, and only Policy.Patient keeps it from having failed.
-func (s *Supervisor) startsSlowly() bool {
+// isFailingChecksInSlowStart reports whether the running instance fails its checks, but is given more time because of Policy.Patient.
+func (s *Supervisor) isFailingChecksInSlowStart() bool {
 	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.mayStartSlowly() {
 		return false
 	}
@@ -499,10 +501,10 @@ func (s *Supervisor) stopReason() string {
 
 func (s *Supervisor) stop(now time.Time, why string, cause NoteKind, out *Output) {
 	if now.Before(s.retryAt) {
-		return // a stop has just failed
+		return // a stop has just failed, and its retry is not due yet
 	}
 	rule := s.stopRule
-	if rule == (StopRule{}) { // the copy was adopted, and has had no target since
+	if rule == (StopRule{}) { // use a default: the copy was adopted, and no Target has supplied its stop rule
 		rule = StopRule{Signal: syscall.SIGTERM, Grace: 10 * time.Second}
 	}
 	s.inFlight, s.stopWhy, s.stopCause = StateStopping, why, cause

@@ -7,10 +7,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// jobTimeoutTimer enforces run.timeout for one instance of a job. An adopted instance counts from the start time that Memory
-// holds, or else from its adoption.
+// jobTimeoutTimer enforces run.timeout for one instance of a job. For an adopted instance it counts from the start time that
+// the earlier agent saved, or else from the adoption.
 type jobTimeoutTimer struct {
-	began time.Time // zero: not started, or not a job
+	began time.Time // when the run began; zero if it has not, or the copy is not a job
 }
 
 // overdueReason returns why the running instance must be stopped, or "". The first call starts the timer, even without
