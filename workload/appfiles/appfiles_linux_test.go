@@ -90,7 +90,7 @@ func packed(t failer, source string) []byte {
 func unpacked(t *testing.T, source string) string {
 	t.Helper()
 	data := packed(t, source)
-	dir := filepath.Join(t.TempDir(), sumOf(data))
+	dir := filepath.Join(t.TempDir(), sha256Hex(data))
 	for tr := tar.NewReader(bytes.NewReader(data)); ; {
 		h, err := tr.Next()
 		if errors.Is(err, io.EOF) {

@@ -1,9 +1,9 @@
 // Package appfiles packs the local files that an app declares as the source of its files and volumes, and writes them
 // out on a host.
 //
-// The artifact package of a source holds the content of its files below DataName, and their List in ListName. The list
-// carries the facts that the package store does not keep: modes, symlinks to any target, and whether the source is a
-// single file.
+// A source is a local file or directory. Its artifact package holds the files' content in the directory DataName, and a List
+// of them in the file ListName. The list carries the facts that the package store does not keep: modes, symlinks to any
+// target, and whether the source is a single file.
 package appfiles
 
 import (
@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// The names in the package of a source.
+// The top-level names in a package made by Pack: the list of files, and the directory with their content.
 const (
 	ListName = "files.json"
 	DataName = "data"
@@ -30,17 +30,17 @@ const (
 	Dir  Kind = "dir"
 	Link Kind = "link"
 
-	otherKind Kind = "other" // on a disk: a socket, a pipe or a device
+	otherKind Kind = "other" // a socket, a pipe or a device; found on disk, but never in a List
 )
 
-// Entry is one file, directory or symbolic link of a source.
+// Entry is one file, directory or symbolic link among the local files that an app declares as a source.
 type Entry struct {
-	Path   string      `json:"path"` // "." is the source itself
+	Path   string      `json:"path"` // relative to the declared source path; "." is that file or directory itself
 	Kind   Kind        `json:"kind,omitempty"`
 	Mode   fs.FileMode `json:"mode,omitempty"` // permissions only
 	Size   int64       `json:"size,omitempty"`
 	Sum    string      `json:"sum,omitempty"`    // SHA-256 of a file, in hex
-	Target string      `json:"target,omitempty"` // of a link
+	Target string      `json:"target,omitempty"` // the path that a symbolic link points to
 	// Private marks a file whose content a plan must not show: an env file, or one that is not world-readable.
 	Private bool `json:"private,omitempty"`
 }
@@ -48,8 +48,8 @@ type Entry struct {
 // Data returns the name of a file's content in its package.
 func (e Entry) Data() string { return path.Join(DataName, e.Path) }
 
-// List has the entries of a source. The first is the source itself, and a directory comes before
-// its content.
+// List holds the entries of a packed file or directory. The first entry is that file or directory itself, and each directory
+// comes before its content.
 type List []Entry
 
 // ErrNoSource is returned for a package that Pack has not made, and that therefore has no valid list of files.
@@ -58,8 +58,8 @@ var ErrNoSource = errors.New("the package was not made of the source of a file o
 // maxList is the size limit of a list, in bytes.
 const maxList = 64 << 20
 
-// ParseList reads the content of ListName. Every path in the result is local, and lies in a
-// directory of the list.
+// ParseList parses and validates a package's list of files (ListName). No path in the result escapes the top directory, and
+// each one's parent is a directory in the list.
 func ParseList(data []byte) (List, error) {
 	var list List
 	if json.Unmarshal(data, &list) != nil || len(list) == 0 || list[0].Path != "." || list[0].Kind == Link {
@@ -76,7 +76,8 @@ func ParseList(data []byte) (List, error) {
 	return list, nil
 }
 
-// stagingDir is the directory in which new files wait for their rename. No source may have a file of that name.
+// stagingDir is the directory in which new files are written before they are renamed into place. An app's own files may not
+// use that name at the top level.
 const stagingDir = ".ganglion-new"
 
 func validPath(p string) bool {

@@ -32,7 +32,7 @@ func Pack(ctx context.Context, w io.Writer, source string) error {
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		name, _ := filepath.Rel(top, file) // it lies in top
+		name, _ := filepath.Rel(top, file) // cannot fail: the file is below top
 		if name == ".git" || name == stagingDir {
 			if d.IsDir() {
 				return fs.SkipDir
@@ -52,7 +52,7 @@ func Pack(ctx context.Context, w io.Writer, source string) error {
 	if len(list) == 0 {
 		return errors.New("it is neither a file nor a directory; a mount shows a socket or a device of the host")
 	}
-	data, _ := json.Marshal(list) // plain values
+	data, _ := json.Marshal(list) // cannot fail: the list holds only strings, numbers and booleans
 	if len(data) > maxList {
 		return fmt.Errorf("it has %d files, which is too many; put them into an image or a package", len(list))
 	}

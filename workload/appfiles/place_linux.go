@@ -16,48 +16,49 @@ import (
 
 // Item is one entry of an app's files, a file or a directory, with all placeholders resolved.
 type Item struct {
-	Key string // as in intent.App.Files
-	// Open means that the copy reaches the item by its path on the host. Other items are bind-mounted.
+	Key string // the item's key in intent.App.Files
+	// Open means that the copy accesses the item directly, by its path on the host. Otherwise the item is bind-mounted into
+	// the copy.
 	Open bool
 
-	Source  string // the directory of an unpacked package
-	Content []byte // without Source
-	Link    string // without Source and Content: the item is a link to this path
+	Source  string // directory of the unpacked package that supplies the item's files, if any
+	Content []byte // the file's content, if the item has no Source
+	Link    string // if set, the item is a symlink to this path, and has no Source or Content
 
-	Mode     *fs.FileMode // of its files; nil: as in Source, or 0444
+	Mode     *fs.FileMode // mode of the item's files; if nil, their modes in Source, or else 0444
 	Owner    Owner
 	Writable bool
-	ForAll   bool // every user may read it, whatever the modes of Source are
-	// Covered lists the paths in a directory at which the copy may have a mount. Replacing or removing such a path would
-	// end the mount.
+	ForAll   bool // make the item readable by every user, whatever its modes in Source are
+	// Covered lists the paths inside a directory item that may be mount points in the copy. Replacing or removing such a
+	// path would detach the mount.
 	Covered []string
-	// A change of Epoch makes Write rewrite the item.
+	// Epoch is an arbitrary string. Changing it forces Place.Write to write the item again.
 	Epoch string
 }
 
 // Place is the directory that holds the declared files of one copy. It belongs to the agent.
 type Place string
 
-// The directories in a Place.
+// The subdirectories of a Place, the directory with a copy's declared files.
 const (
-	openDir    = "files"   // items with Open; only the copy's user may enter
+	openDir    = "files"   // items that the copy accesses by their host path; only the copy's user may enter
 	mountedDir = "mounted" // items that are bind-mounted; only the agent may enter
-	stampsDir  = "stamps"  // a hash of each item that is complete
+	stampsDir  = "stamps"  // a hash of each fully written item, to detect whether it needs rewriting
 )
 
 // OpenDir returns the directory of the items that the copy reaches by their path on the host; see Item.Open.
 func (p Place) OpenDir() string { return filepath.Join(string(p), openDir) }
 
-// Path returns where an item lies.
+// Path returns the path of an item on the host.
 func (p Place) Path(it Item) string {
 	dir, name := it.dirAndName()
 	return filepath.Join(string(p), dir, name)
 }
 
-// Changed reports whether an item that is one file was written to after Write.
+// Changed reports whether a single-file item has been modified since Place.Write wrote it.
 func (p Place) Changed(it Item) bool {
 	file, errFile := os.Lstat(p.Path(it))
-	stamp, errStamp := os.Lstat(filepath.Join(string(p), stampsDir, it.stampName()))
+	stamp, errStamp := os.Lstat(filepath.Join(string(p), stampsDir, it.fingerprintFileName()))
 	return errFile == nil && errStamp == nil && kindOf(file) == File && file.ModTime().After(stamp.ModTime())
 }
 
@@ -65,26 +66,26 @@ func (it Item) dirAndName() (dir, name string) {
 	if it.Open {
 		return openDir, it.Key
 	}
-	return mountedDir, sumOf([]byte(it.Key))[:32]
+	return mountedDir, sha256Hex([]byte(it.Key))[:32]
 }
 
-func (it Item) stampName() string { return sumOf(fmt.Append(nil, it.Open, it.Key))[:32] }
+func (it Item) fingerprintFileName() string { return sha256Hex(fmt.Append(nil, it.Open, it.Key))[:32] }
 
-func (it Item) stamp() string {
+func (it Item) contentFingerprint() string {
 	mode := ""
 	if it.Mode != nil {
 		mode = it.Mode.String()
 	}
-	return sumOf(fmt.Appendf(nil, "%q %q %q %q %v %t %t %q", filepath.Base(it.Source), it.Content, it.Link, mode, it.Owner, it.Writable, it.ForAll, it.Epoch))
+	return sha256Hex(fmt.Appendf(nil, "%q %q %q %q %v %t %t %q", filepath.Base(it.Source), it.Content, it.Link, mode, it.Owner, it.Writable, it.ForAll, it.Epoch))
 }
 
-func sumOf(data []byte) string {
+func sha256Hex(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])
 }
 
-// Write makes the directory hold exactly the items, for a copy that runs as user. It leaves unchanged items alone. If
-// the copy is running, a bind-mounted item keeps its inode, and Write fails where that is impossible.
+// Write makes the directory hold exactly the given items, for a copy that runs as the given user. It leaves unchanged items
+// alone. If the copy is running, a bind-mounted item must keep its inode, and Write fails where that is impossible.
 func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool) error {
 	if len(items) == 0 {
 		return os.RemoveAll(string(p))
@@ -102,11 +103,11 @@ func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool
 	wanted := map[string][]string{}
 	for _, it := range items {
 		dir, name := it.dirAndName()
-		wanted[dir], wanted[stampsDir] = append(wanted[dir], name), append(wanted[stampsDir], it.stampName())
+		wanted[dir], wanted[stampsDir] = append(wanted[dir], name), append(wanted[stampsDir], it.fingerprintFileName())
 	}
 	for _, dir := range []string{stampsDir, mountedDir, openDir} {
 		keep := func(name string) bool { return slices.Contains(wanted[dir], name) }
-		if err := errors.Join(top.MkdirAll(dir, 0o700), removeOthers(top, dir, ".", keep, wanted[dir])); err != nil {
+		if err := errors.Join(top.MkdirAll(dir, 0o700), removeUnwantedEntries(top, dir, ".", keep, wanted[dir])); err != nil {
 			return err
 		}
 	}
@@ -122,9 +123,10 @@ func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool
 	return nil
 }
 
-// removeOthers removes the entries of the directory dir in parent for which keep is false. It descends into directories
-// that contain one of the paths in deep, instead of removing them. at is the path of dir as keep and deep know it.
-func removeOthers(parent *os.Root, dir, at string, keep func(string) bool, deep []string) error {
+// removeUnwantedEntries removes the entries of parent's subdirectory dir that the keep callback rejects. A directory that contains
+// one of the paths in the list deep is not removed, but cleaned recursively. For both tests, the names of the entries are
+// prefixed with the path at.
+func removeUnwantedEntries(parent *os.Root, dir, at string, keep func(string) bool, deep []string) error {
 	root, err := parent.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -135,7 +137,7 @@ func removeOthers(parent *os.Root, dir, at string, keep func(string) bool, deep 
 		switch name := path.Join(at, e.Name()); {
 		case keep(name):
 		case e.IsDir() && slices.ContainsFunc(deep, func(n string) bool { return strings.HasPrefix(n, name+"/") }):
-			err = errors.Join(err, removeOthers(root, e.Name(), name, keep, deep))
+			err = errors.Join(err, removeUnwantedEntries(root, e.Name(), name, keep, deep))
 		default:
 			err = errors.Join(err, root.RemoveAll(e.Name()))
 		}
@@ -151,13 +153,13 @@ func writeItem(ctx context.Context, top *os.Root, it Item, running bool) error {
 	}
 	defer root.Close()
 
-	t, stamp := &tree{root: root, flush: it.Writable}, path.Join(stampsDir, it.stampName())
+	t, stamp := &tree{root: root, flush: it.Writable}, path.Join(stampsDir, it.fingerprintFileName())
 	now, err := t.lstat(name)
-	if was, _ := top.ReadFile(stamp); err != nil || now != nil && string(was) == it.stamp() {
+	if was, _ := top.ReadFile(stamp); err != nil || now != nil && string(was) == it.contentFingerprint() {
 		return err
 	}
 
-	list := List{{Path: ".", Kind: File, Mode: 0o444, Size: int64(len(it.Content)), Sum: sumOf(it.Content)}}
+	list := List{{Path: ".", Kind: File, Mode: 0o444, Size: int64(len(it.Content)), Sum: sha256Hex(it.Content)}}
 	t.write = func(to *os.File, _ Entry) error { _, err := to.Write(it.Content); return err }
 	if it.Link != "" {
 		list = List{{Path: ".", Kind: Link, Target: it.Link}}
@@ -176,7 +178,7 @@ func writeItem(ctx context.Context, top *os.Root, it Item, running bool) error {
 		list[i].Mode, list[i].Path = it.modeOf(e), path.Join(name, e.Path)
 	}
 
-	// The stamp is missing while the item changes, so that the next call repeats an interrupted write.
+	// Remove the item's hash file while the item changes, so that the next call repeats an interrupted write.
 	if err := top.RemoveAll(stamp); err != nil {
 		return err
 	}
@@ -197,7 +199,7 @@ func writeItem(ctx context.Context, top *os.Root, it Item, running bool) error {
 	if err != nil {
 		return err
 	}
-	return top.WriteFile(stamp, []byte(it.stamp()), 0o600)
+	return top.WriteFile(stamp, []byte(it.contentFingerprint()), 0o600)
 }
 
 func (it Item) modeOf(e Entry) fs.FileMode {
@@ -207,13 +209,13 @@ func (it Item) modeOf(e Entry) fs.FileMode {
 	case it.Mode != nil && e.Kind == File:
 		return *it.Mode
 	case it.Mode != nil:
-		return *it.Mode | *it.Mode&0o444>>2 | 0o700 // who may read may enter
+		return *it.Mode | *it.Mode&0o444>>2 | 0o700 // a directory gets execute permission wherever the mode grants read permission
 	case it.ForAll && (e.Kind == Dir || e.Mode&0o100 != 0):
 		e.Mode |= 0o055
 	case it.ForAll:
 		e.Mode |= 0o044
 	}
-	if it.Writable || e.Kind == Dir { // an agent that is not root has to write there again
+	if it.Writable || e.Kind == Dir { // keep directories writable, so that a non-root agent can update them later
 		return withOwnerWrite(e)
 	}
 	return e.Mode
@@ -233,11 +235,11 @@ func (t *tree) overwrite(e Entry, owner Owner) error {
 	if err := t.write(f, e); err != nil {
 		return err
 	}
-	return errors.Join(f.Truncate(e.Size), owner.apply(f.Chown), f.Chmod(e.Mode), f.Sync())
+	return errors.Join(f.Truncate(e.Size), owner.chownIfRoot(f.Chown), f.Chmod(e.Mode), f.Sync())
 }
 
-// replace makes the path of the list's first entry hold exactly the entries of the list. It leaves the mount points in
-// covered alone, and writes only the entries that differ.
+// replace makes the file tree at the list's first path match the list exactly. It writes only the entries that differ, and
+// leaves alone the mount points that are listed in covered.
 func (t *tree) replace(ctx context.Context, list List, owner Owner, covered []string) error {
 	name, wanted := list[0].Path, list.ByPath()
 	var todo List
@@ -260,7 +262,7 @@ func (t *tree) replace(ctx context.Context, list List, owner Owner, covered []st
 		}
 		if now.IsDir() && wanted[e.Path].Kind != "" {
 			keep := func(name string) bool { return wanted[name].Kind != "" || slices.Contains(covered, name) }
-			if err := removeOthers(t.root, e.Path, e.Path, keep, covered); err != nil {
+			if err := removeUnwantedEntries(t.root, e.Path, e.Path, keep, covered); err != nil {
 				return err
 			}
 		}

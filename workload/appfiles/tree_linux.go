@@ -45,15 +45,16 @@ func OwnerIn(image, name string) (Owner, error) {
 	return Owner{}, nil
 }
 
-// apply calls chown with this owner. It does nothing if the agent is not root.
-func (o Owner) apply(chown func(uid, gid int) error) error {
+// chownIfRoot calls chown with this owner. It does nothing if the agent is not root.
+func (o Owner) chownIfRoot(chown func(uid, gid int) error) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
 	return chown(o.UID, o.GID)
 }
 
-// source is the unpacked package of a file or volume source. Its content is not trusted.
+// source is the unpacked package that supplies the files for one of an app's file items or volumes. Its content is not
+// trusted.
 type source struct {
 	root *os.Root
 	list List
@@ -109,7 +110,8 @@ type tree struct {
 	dirs map[string]Owner // owners of the directories that were already checked
 }
 
-// parentOwner returns the owner of the directory that holds name. ok is false unless all elements above name are directories.
+// parentOwner returns the owner of the directory that contains the given path. ok is false unless all of the path's
+// ancestors are real directories, not symlinks.
 func (t *tree) parentOwner(name string) (_ Owner, ok bool) {
 	dir := path.Dir(name)
 	if o, seen := t.dirs[dir]; seen {
@@ -143,7 +145,7 @@ func (t *tree) lstat(name string) (fs.FileInfo, error) {
 	return info, err
 }
 
-// matches reports whether the file with info, a result of lstat, has the kind and the content of e.
+// matches reports whether a file on disk has the kind and the content of e. info is the file's result from tree.lstat.
 func (t *tree) matches(info fs.FileInfo, e Entry) bool {
 	switch {
 	case info == nil || kindOf(info) != e.Kind:
@@ -167,7 +169,8 @@ func (t *tree) matches(info fs.FileInfo, e Entry) bool {
 	return err == nil && hex.EncodeToString(hash.Sum(nil)) == e.Sum
 }
 
-// replacePolicy decides whether e may replace the file at its path, and who then owns it. now is nil if there is no such file.
+// replacePolicy decides whether e may replace the file at its path, and who then owns it. Its second argument describes the
+// existing file, and is nil if there is none.
 type replacePolicy func(e Entry, now fs.FileInfo) (_ Owner, ok bool)
 
 // applyEntries writes the entries to their paths; an entry without a Kind removes its path. Each file appears complete,
@@ -194,7 +197,7 @@ func (t *tree) applyEntries(ctx context.Context, entries List, mayReplace replac
 	}
 
 	// Removals come first, so that they make way for new entries.
-	for _, e := range slices.Backward(entries) { // a directory after its content
+	for _, e := range slices.Backward(entries) { // in reverse order, so that a directory is removed after its content
 		if e.Kind == "" {
 			if kept, err = t.installEntry(ctx, stage, "", e, mayReplace, kept); err != nil {
 				return nil, err
@@ -230,7 +233,8 @@ func (t *tree) stageEntry(stage *os.Root, name string, e Entry) error {
 	return nil
 }
 
-// installEntry moves a staged entry to its path. If it may not or cannot, it appends that path to kept.
+// installEntry moves a staged entry to its path, or removes that path if the entry has no Kind. If mayReplace refuses or
+// another file is in the way, it appends the path to the list kept instead.
 func (t *tree) installEntry(ctx context.Context, stage *os.Root, name string, e Entry, mayReplace replacePolicy, kept []string) ([]string, error) {
 	now, err := t.lstat(e.Path)
 	if err := errors.Join(err, ctx.Err()); err != nil || now == nil && e.Kind == "" {
@@ -255,7 +259,7 @@ func (t *tree) installEntry(ctx context.Context, stage *os.Root, name string, e 
 		return kept, err
 	}
 
-	if err := owner.apply(func(uid, gid int) error { return stage.Lchown(name, uid, gid) }); err != nil {
+	if err := owner.chownIfRoot(func(uid, gid int) error { return stage.Lchown(name, uid, gid) }); err != nil {
 		return kept, err
 	}
 	return kept, t.root.Rename(path.Join(stagingDir, name), e.Path)
@@ -266,7 +270,7 @@ func setDirOwnerAndMode(root *os.Root, name string, mode fs.FileMode, owner Owne
 	if err != nil {
 		return err
 	}
-	return errors.Join(owner.apply(dir.Chown), dir.Chmod(mode), dir.Close())
+	return errors.Join(owner.chownIfRoot(dir.Chown), dir.Chmod(mode), dir.Close())
 }
 
 // sync flushes the whole file system if t.flush is set. Thousands of calls of fsync would take longer.
@@ -282,7 +286,7 @@ func (t *tree) sync() error {
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
 }
 
-// copyTo writes the content of a file of the source.
+// copyTo copies the content of the package's file e to the given open file.
 func (s *source) copyTo(to *os.File, e Entry) error {
 	f, err := openRegular(s.root, e.Data())
 	if err != nil {

@@ -20,11 +20,11 @@ import (
 
 // volumeRecord lists the files of a volume that came from its source, the local files that the app declares for it.
 type volumeRecord struct {
-	Digest string `json:"digest"` // of the source that was last applied in full
+	Digest string `json:"digest"` // digest of the source package that was last applied completely
 	Files  List   `json:"files"`
-	// Begun has the entries that unfinished updates may have written or removed since.
+	// Begun lists the entries that interrupted updates may have written or removed since the last complete update.
 	Begun List `json:"begun,omitempty"`
-	// Origins says, by path, how each file came into the volume. It omits the files of the first source.
+	// Origins says, by path, how each file came into the volume. It omits the files with which the volume was first filled.
 	Origins map[string]origin `json:"origins,omitempty"`
 }
 
@@ -32,36 +32,37 @@ type volumeRecord struct {
 type origin string
 
 const (
-	originFirst origin = ""      // with the first source
-	originAdded origin = "added" // with a later source
-	originFound origin = "found" // the app or a user has written it
-	originLeft  origin = "left"  // the source no longer has it, but it was kept
+	originFirst origin = ""      // the file came with the first version of the volume's source
+	originAdded origin = "added" // a later version of the source added the file
+	originFound origin = "found" // the app or a user wrote the file
+	originLeft  origin = "left"  // the source no longer has the file, but it was kept in the volume
 )
 
 // noSource is the volumeRecord.Digest of a volume that began without a source.
 const noSource = "none"
 
-// Volume is a volume whose declaration has a source, an owner or a mode, which Update applies.
+// Volume describes a volume whose declaration has a source (local files to fill it with), an owner or a mode. Its Update
+// method applies them.
 type Volume struct {
 	Own       string // the directory of the copy
-	Dir       string // of the volume, in Own
-	Digest    string // of the source; empty: it has none
-	Source    string // the directory of its unpacked package
-	File      string // the name for a source that is one file
-	KeepFirst bool   // the files of the first source are never removed
+	Dir       string // the volume's directory, relative to the copy's directory (Own)
+	Digest    string // digest of the package that fills the volume; empty if the volume has no source
+	Source    string // directory into which the source package is unpacked
+	File      string // if the source is a single file: its name inside the volume
+	KeepFirst bool   // never remove the files with which the volume was first filled
 
-	Owner  *Owner       // of a volume that is new or empty; nil: that of Own
-	Mode   *fs.FileMode // of such a volume, or of its File; nil: as in the source
-	ForAll bool         // every user may write to the top of such a volume
-	// Borrowed means that the volume belongs to another app. Update then only writes its first files, and leaves later
-	// updates to that app.
+	Owner  *Owner       // owner for a new or empty volume; nil means the owner of the copy's directory
+	Mode   *fs.FileMode // mode for a new or empty volume, or for File if that is set; nil: as in the source
+	ForAll bool         // make the top directory of a new or empty volume writable by every user
+	// Borrowed means that the volume belongs to another app. Volume.Update then only fills it the first time, and leaves
+	// later updates to that app.
 	Borrowed bool
 }
 
-// Update applies the difference between the source that the volume last got and its current one. It leaves alone each
-// file that the app has changed or removed meanwhile, and returns those paths. It removes only files that a source has
-// made. A file keeps its owner, and a new one gets the owner of its directory. After a crash, the next call finishes or
-// reverts the work.
+// Update applies to the volume the changes between the version of its source that it last got and the current one. It leaves
+// alone each file that the app has changed or removed meanwhile, and returns those paths. It removes only files that came
+// from a source. A file keeps its owner, and a new one gets the owner of its directory. After a crash, the next call
+// finishes or reverts the work.
 func (v Volume) Update(ctx context.Context) (kept []string, err error) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(v.Own), 0o711), os.MkdirAll(v.Own, 0o700)); err != nil {
 		return nil, err
@@ -118,14 +119,15 @@ func (v Volume) initWithoutSource(own *os.Root, rec volumeRecord) error {
 	return v.writeRecord(own, volumeRecord{Digest: noSource})
 }
 
-// applyDifference changes the files in t from the state in the record to the list next, and saves the new record.
+// applyDifference updates the volume's files from the source version in the record to the new list of files, and saves the
+// new record.
 func (v Volume) applyDifference(ctx context.Context, own *os.Root, t *tree, rec volumeRecord, next List) (kept []string, err error) {
 	todo, untouched := rec.difference(next)
-	if todo, next, kept, err = v.excludeAppFiles(t, &rec, todo, next, untouched); err != nil {
+	if todo, next, kept, err = v.excludeFilesToPreserve(t, &rec, todo, next, untouched); err != nil {
 		return nil, err
 	}
 
-	// Record the planned changes first, so that after a crash they are not taken for the app's.
+	// Record the planned changes first, so that after a crash they are not mistaken for changes that the app has made.
 	rec.Begun = append(rec.Begun, slices.DeleteFunc(slices.Clone(todo), func(e Entry) bool { return slices.Contains(untouched[e.Path], e) })...)
 	if err := v.writeRecord(own, rec); err != nil {
 		return nil, err
@@ -133,7 +135,7 @@ func (v Volume) applyDifference(ctx context.Context, own *os.Root, t *tree, rec 
 
 	for i, e := range todo {
 		if now, _ := t.lstat(e.Path); now != nil && kindOf(now) == e.Kind && e.Kind != Link {
-			todo[i].Mode |= now.Mode() & 0o022 // no source has these bits
+			todo[i].Mode |= now.Mode() & 0o022 // keep the file's group and world write bits, which Pack strips from every source
 		} else if e.Path == v.File && v.Mode != nil {
 			todo[i].Mode = *v.Mode
 		}
@@ -156,10 +158,10 @@ func (v Volume) applyDifference(ctx context.Context, own *os.Root, t *tree, rec 
 	return kept, v.writeRecord(own, volumeRecord{Digest: v.Digest, Files: next, Origins: rec.Origins})
 }
 
-// excludeAppFiles records the origins of the files in todo, and returns todo without the files that must stay as they
-// are. listed is next plus the unchanged files that stay although the source has dropped them, so that a later source
-// can replace them.
-func (v Volume) excludeAppFiles(t *tree, rec *volumeRecord, todo, next List, untouched map[string]List) (rest, listed List, kept []string, _ error) {
+// excludeFilesToPreserve records the origins of the files in todo, and filters out those that must stay as they are. It returns the
+// remaining work, the file list to record, and the paths to report as kept. The list to record also has the unchanged files
+// that stay although the source has dropped them, so that a later source can replace them.
+func (v Volume) excludeFilesToPreserve(t *tree, rec *volumeRecord, todo, next List, untouched map[string]List) (rest, listed List, kept []string, _ error) {
 	if rec.Origins == nil {
 		rec.Origins = map[string]origin{}
 	}
@@ -227,7 +229,7 @@ func (v Volume) open(own *os.Root, rec *volumeRecord, mode fs.FileMode) (*os.Roo
 		} else if v.Mode != nil && v.File == "" {
 			mode = *v.Mode
 		}
-		if err := errors.Join(owner.apply(dir.Chown), dir.Chmod(mode)); err != nil {
+		if err := errors.Join(owner.chownIfRoot(dir.Chown), dir.Chmod(mode)); err != nil {
 			return nil, err
 		}
 	}
@@ -245,8 +247,8 @@ func withOwnerWrite(e Entry) fs.FileMode {
 	return 0
 }
 
-// difference returns the entries that must be written or removed to get from the record to next. For each of their
-// paths, untouched lists the states that mean that the app has not changed the file.
+// difference returns the entries that must be written or removed to get from the recorded files to the new list. For each of
+// their paths it also returns the states that the file can be in if the app has not changed it.
 func (r volumeRecord) difference(next List) (todo List, untouched map[string]List) {
 	was, is := r.Files.ByPath(), next.ByPath()
 	untouched = map[string]List{}
@@ -266,15 +268,15 @@ func (r volumeRecord) difference(next List) (todo List, untouched map[string]Lis
 	for _, e := range r.Begun {
 		note(e.Path)
 		untouched[e.Path] = append(untouched[e.Path], e)
-		if before := was[e.Path]; before.Kind != "" && before.Kind != e.Kind { // replaced in two steps
+		if before := was[e.Path]; before.Kind != "" && before.Kind != e.Kind { // a change of kind removes the old file first, so a crash may have left none
 			untouched[e.Path] = append(untouched[e.Path], Entry{Path: e.Path})
 		}
 	}
 	return todo, untouched
 }
 
-// readRecord reads the volume's record. It returns the empty record if there is none, or if the copy has damaged it.
-// Files that differ from the source then count as the app's.
+// readRecord reads the record of which files came from the volume's source. It returns an empty record if there is none, or
+// if the copy has damaged it. All files that differ from the source then count as changed by the app.
 func (v Volume) readRecord(own *os.Root) (r volumeRecord) {
 	data, err := readRegular(own, v.Dir+workload.SourceRecord, 4*maxList)
 	invalid := func(e Entry) bool { return e.Path == "." || !validPath(e.Path) }
@@ -285,7 +287,7 @@ func (v Volume) readRecord(own *os.Root) (r volumeRecord) {
 }
 
 func (v Volume) writeRecord(own *os.Root, r volumeRecord) error {
-	data, _ := json.Marshal(r) // plain values
+	data, _ := json.Marshal(r) // cannot fail: the record holds only strings, numbers and booleans
 	name := v.Dir + workload.SourceRecord
 	if err := own.RemoveAll(name + ".new"); err != nil {
 		return err
@@ -298,5 +300,5 @@ func (v Volume) writeRecord(own *os.Root, r volumeRecord) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return own.Rename(name+".new", name) // the first flush of an update covers the rename
+	return own.Rename(name+".new", name) // not flushed here: an update syncs the file system before it changes any file
 }
