@@ -63,12 +63,12 @@ func refused(format string, args ...any) error {
 // Limits bound the content of a package. The zero value of a field means its
 // default.
 type Limits struct {
-	Package int64 // bytes of the packed package; default 4 GiB
-	Bytes   int64 // bytes of all files together; default 16 GiB
-	Files   int   // files, directories and links together; default 200,000
-	Ratio   int64 // bytes unpacked for each byte packed, beyond ratioExemptBytes; default 200
-	Depth   int   // directories above a file; default 64
-	Name    int   // bytes of a whole path; default 1024
+	Package int64 // maximum size of the packed package, in bytes; default 4 GiB
+	Bytes   int64 // maximum total size of the unpacked files, in bytes; default 16 GiB
+	Files   int   // maximum number of files, directories and links; default 200,000
+	Ratio   int64 // maximum compression ratio, not counting the first ratioExemptBytes; default 200
+	Depth   int   // maximum nesting of directories; default 64
+	Name    int   // maximum length of a whole path, in bytes; default 1024
 }
 
 // ratioExemptBytes is how many bytes may be unpacked regardless of Limits.Ratio, because small files of zeros are common.

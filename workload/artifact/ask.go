@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// fetchFromSources fetches a package from the hosts that have it. Slow hosts are asked again if the others send bad
-// data. silent is the number of hosts that did not answer.
+// fetchFromSources fetches a package from the hosts that have it. If the hosts that answer first fail to deliver it, the
+// slower ones are asked again. It also returns the number of hosts that did not answer.
 func (f *Fetcher) fetchFromSources(ctx context.Context, r Request) (done bool, silent int, errs []error) {
 	asked := r.Sources
 	for _, extraWait := range []time.Duration{f.cfg.Ask / 10, f.cfg.Ask} {
 		groups, mute := f.querySources(ctx, r.Digest, asked, extraWait)
 		for _, g := range groups {
-			err := f.fetchFromGroup(ctx, r, g)
+			err := f.fetchFromAgreeingSources(ctx, r, g)
 			if err == nil {
 				return true, 0, nil
 			}

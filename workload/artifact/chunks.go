@@ -16,7 +16,7 @@ const ChunkSize = 2 << 20
 // sender at once, but only the digest is authoritative.
 type Chunks struct {
 	Size int64    `json:"size"` // bytes of the package
-	Sums [][]byte `json:"sums"` // SHA-256 of each ChunkSize bytes, the last of the rest
+	Sums [][]byte `json:"sums"` // SHA-256 of each chunk of ChunkSize bytes; the last chunk may be shorter
 }
 
 // check returns an error if c is inconsistent, or describes a package that is empty or larger than limit.

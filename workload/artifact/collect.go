@@ -17,8 +17,8 @@ import (
 
 // Keep says which packages Collect must keep.
 type Keep struct {
-	// Pinned packages are never removed: they run, or a rollback needs them. Fresh
-	// ones are not removed either; they are about to be used.
+	// Pinned holds the packages that copies run or that a rollback needs, and Fresh those that are about to be used. Neither
+	// are removed.
 	Pinned, Fresh map[Digest]bool
 	Bound         int64 // total bytes to keep; pinned packages may exceed it
 }
@@ -52,7 +52,7 @@ func (s *Store) Collect(k Keep) ([]Info, error) {
 		}
 	}
 
-	return gone, errors.Join(append(errs, s.saveOrder(k.Pinned), s.parts.dropUnwanted(k.Pinned))...)
+	return gone, errors.Join(append(errs, s.saveLRUOrder(k.Pinned), s.parts.dropUnwanted(k.Pinned))...)
 }
 
 // InUseError reports that a package cannot be removed because a process runs from it.
@@ -75,12 +75,12 @@ func (s *Store) Remove(d Digest) error {
 	if e == nil {
 		return fmt.Errorf("remove package %s: %w", d.Short(), ErrAbsent)
 	}
-	if err := s.dropTrees(d, slices.Sorted(maps.Keys(e.trees))); err != nil {
+	if err := s.removeUnpackedDirs(d, slices.Sorted(maps.Keys(e.trees))); err != nil {
 		return err
 	}
 
 	var err error
-	for _, name := range []string{d.hex(), d.hex() + metaSuffix} { // the package goes first: a metadata file without its package is ignored
+	for _, name := range []string{d.hex(), d.hex() + metaSuffix} { // remove the package first: a leftover metadata file is harmless
 		if gone := os.Remove(s.disk.path(dirPackages, name)); !errors.Is(gone, fs.ErrNotExist) {
 			err = errors.Join(err, gone)
 		}
@@ -106,19 +106,19 @@ func (s *Store) RemoveTrees(d Digest) error {
 		return nil
 	}
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(e.trees)), func(name string) bool { return strings.HasSuffix(name, suffixList) })
-	return s.dropTrees(d, names)
+	return s.removeUnpackedDirs(d, names)
 }
 
-// dropTrees removes the named unpacked directories of a package, or none if a process runs from one of them. The caller
+// removeUnpackedDirs removes the named unpacked directories of a package, or none if a process runs from one of them. The caller
 // holds mu.
-func (s *Store) dropTrees(d Digest, names []string) error {
+func (s *Store) removeUnpackedDirs(d Digest, names []string) error {
 	for _, name := range names {
 		if pid := findProcessUsing(s.disk.path(dirTrees, name)); pid != 0 {
 			return &InUseError{d, pid}
 		}
 	}
 	for _, name := range names {
-		if err := s.disk.dropTree(name); err != nil {
+		if err := s.disk.removeUnpackedDir(name); err != nil {
 			return fmt.Errorf("remove package %s: %w", d.Short(), err)
 		}
 		delete(s.entries[d].trees, name)
@@ -126,9 +126,9 @@ func (s *Store) dropTrees(d Digest, names []string) error {
 	return nil
 }
 
-// Lacks returns how many bytes have to be freed before need more bytes fit on the disk. It returns 0 if they fit or the
-// free space is unknown. With flush, it first flushes the file system: Btrfs and XFS count the blocks of removed files
-// as free only later.
+// Lacks returns how many bytes have to be freed before the given number of bytes fits on the disk. It returns 0 if they fit
+// or the free space is unknown. If flush is set, it first syncs the file system, because Btrfs and XFS are slow to count the
+// blocks of removed files as free.
 func (s *Store) Lacks(need int64, flush bool) int64 {
 	if flush {
 		_ = syncAll(s.disk.dir) // if this fails, the free space is merely out of date
@@ -140,9 +140,9 @@ func (s *Store) Lacks(need int64, flush bool) int64 {
 	return 0
 }
 
-// loadOrder reads the order in which packages were last used. The order is only a hint: without the file, all count as
+// loadLRUOrder reads the order in which packages were last used. The order is only a hint: without the file, all count as
 // equally old.
-func (s *Store) loadOrder() {
+func (s *Store) loadLRUOrder() {
 	var order []Digest
 	_ = readJSON(s.disk.path(fileOrder), &order)
 	for _, d := range order {
@@ -150,9 +150,9 @@ func (s *Store) loadOrder() {
 	}
 }
 
-// saveOrder saves the order in which packages were last used, if it has changed. Pinned packages all count as just used,
+// saveLRUOrder saves the order in which packages were last used, if it has changed. Pinned packages all count as just used,
 // so that using them causes no write on an idle host.
-func (s *Store) saveOrder(pinned map[Digest]bool) error {
+func (s *Store) saveLRUOrder(pinned map[Digest]bool) error {
 	list := s.List()
 	for i := range list {
 		if pinned[list[i].Digest] {
@@ -177,7 +177,7 @@ func (s *Store) saveOrder(pinned map[Digest]bool) error {
 func findProcessUsing(dir string) int {
 	procs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, p := range procs {
-		if strings.HasSuffix(dir, suffixImage) && hasOverlayOf(p, dir) {
+		if strings.HasSuffix(dir, suffixImage) && processMountsImage(p, dir) {
 			return pidOf(p)
 		}
 		for _, link := range []string{"exe", "cwd", "root"} {
@@ -192,10 +192,10 @@ func findProcessUsing(dir string) int {
 	return 0
 }
 
-// hasOverlayOf reports whether the process with the /proc directory proc has mounted the unpacked image in dir.
-func hasOverlayOf(proc, dir string) bool {
+// processMountsImage reports whether a process has mounted the unpacked image in dir. proc is the process's directory, /proc/PID.
+func processMountsImage(proc, dir string) bool {
 	mounts, _ := os.ReadFile(filepath.Join(proc, "mountinfo"))
-	if strings.ContainsAny(dir, " \t\n\\,:=") { // mountinfo escapes these, so match the base name; another store's image then counts too
+	if strings.ContainsAny(dir, " \t\n\\,:=") { // mountinfo escapes these, so match only the base name, even if in another store
 		dir = filepath.Base(dir)
 	}
 	return strings.Contains(string(mounts), dir+"/")

@@ -17,7 +17,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxListed is the size of the largest package that Files reads. It is limited because a user waits for the result.
+// maxListed is the size of the largest package whose files the function Files lists. It is limited because a user waits for
+// the result.
 const maxListed = 256 << 20
 
 // Files returns a fingerprint for each file and link of an archive, by name. Two fingerprints are equal if hosts unpack
@@ -84,7 +85,8 @@ func (l *Local) Texts(ctx context.Context, names []string) (map[string]string, e
 	return Texts(ctx, l.file, names)
 }
 
-// CheckProgram returns an error if hosts could not execute the file name of this package, which must come from Prepare.
+// CheckProgram returns an error if hosts could not execute the named file of this package. The package must have been made
+// by Prepare.
 func (l *Local) CheckProgram(name string) error {
 	found, k := l.tree.find(name)
 	switch {

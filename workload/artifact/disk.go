@@ -13,10 +13,10 @@ import (
 // disk is the directory of a store: its paths, durable writes and free space.
 type disk struct {
 	dir    string
-	spare  int64 // Config.Spare
-	noSync bool  // for the fuzzer, which would spend all its time on flushes
+	spare  int64 // bytes of disk space to leave free (Config.Spare)
+	noSync bool  // skip fsync; for the fuzzer, which would spend all its time on it
 
-	freeUpSpace func(context.Context, int64) // Config.MakeRoom
+	freeUpSpace func(context.Context, int64) // called to make room for that many bytes (Config.MakeRoom); may be nil
 }
 
 func (d *disk) path(parts ...string) string {
@@ -41,8 +41,8 @@ func (d *disk) makeDirs() error {
 	return nil
 }
 
-// writeJSON replaces path by v, and flushes the file but not its directory. The
-// half-written file is in the temporary directory.
+// writeJSON atomically replaces the file at path with the JSON of v, by way of the store's temporary directory. It flushes
+// the file, but not its directory.
 func (d *disk) writeJSON(path string, v any) error {
 	b, err := durable.Marshal(fileFormat, v)
 	if err != nil {
@@ -78,8 +78,8 @@ func (d *disk) syncDir(dir string) error {
 	return errors.Join(d.sync(f), f.Close())
 }
 
-// checkSpace returns a *SpaceError unless need more bytes fit, if necessary after
-// Config.MakeRoom. The caller does not hold Store.mu.
+// checkSpace returns a *SpaceError unless the given number of bytes fits on the disk. If space is short, it first calls
+// Config.MakeRoom. The caller must not hold Store.mu.
 func (d *disk) checkSpace(ctx context.Context, need int64) error {
 	err := d.checkFits(need)
 	if d.freeUpSpace == nil || !errors.As(err, new(*SpaceError)) {
@@ -100,14 +100,14 @@ func (d *disk) checkFits(need int64) error {
 	return nil
 }
 
-// dropTree removes an unpacked package. It first moves the directory to the temporary directory, so that a crash leaves
+// removeUnpackedDir removes an unpacked package. It first moves the directory to the temporary directory, so that a crash leaves
 // no partial one. The caller holds Store.mu.
-func (d *disk) dropTree(name string) error {
+func (d *disk) removeUnpackedDir(name string) error {
 	temp, err := os.MkdirTemp(d.path(dirTemp), "gone-")
 	if err != nil {
 		return err
 	}
-	_ = os.Chmod(d.path(dirTrees, name), modeUnfinished) // only root can move a read-only directory
+	_ = os.Chmod(d.path(dirTrees, name), modeUnfinished) // make it writable first: only root can move a read-only directory
 	err = os.Rename(d.path(dirTrees, name), filepath.Join(temp, "tree"))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

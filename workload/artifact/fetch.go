@@ -41,10 +41,10 @@ type FetcherConfig struct {
 	Stall time.Duration // a source that sends nothing for so long has failed; default 15 s
 	// Retry bounds the random pause after a source has failed. Default 1 s.
 	Retry time.Duration
-	// Origin fetches from a Request's URL. If nil, the client has no credentials and follows only a few redirects, all
-	// to https.
+	// Origin is the HTTP client that downloads from Request.URL. The default has no credentials, and follows only a few
+	// redirects, all to https.
 	Origin *http.Client
-	Logger *slog.Logger // default: none
+	Logger *slog.Logger // default: discard the log
 }
 
 // Fetcher gets packages from other hosts into a store. It may be used from many
@@ -140,8 +140,8 @@ func isLocalFault(err error) bool {
 	return errors.As(err, new(*diskError)) || errors.As(err, new(*SpaceError)) || errors.Is(err, ErrRefused)
 }
 
-// fetchFromGroup fetches a package from sources that agree on its chunks.
-func (f *Fetcher) fetchFromGroup(ctx context.Context, r Request, g sourceGroup) error {
+// fetchFromAgreeingSources fetches a package from sources that agree on its chunks.
+func (f *Fetcher) fetchFromAgreeingSources(ctx context.Context, r Request, g sourceGroup) error {
 	p, err := f.cfg.Store.parts.open(ctx, r.Digest, g.Chunks)
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ type chunkDownload struct {
 	req  Request
 
 	mu       sync.Mutex
-	todo     []int // chunks that nobody has taken
+	todo     []int // indexes of the chunks that are waiting to be fetched
 	inFlight int   // number of chunks being fetched
 	fatal    error // a fault of this host, which ends the download
 	lastErr  error // the error of the last source that was given up
@@ -328,7 +328,7 @@ func (p *chunkDownload) fetchChunk(ctx context.Context, src Source, i int, buf [
 		return contextCauseOr(ctx, err)
 	}
 	defer r.Close()
-	if _, err := io.ReadFull(p.pace(ctx, w, r), buf[:n]); err != nil {
+	if _, err := io.ReadFull(p.rateLimitedReader(ctx, w, r), buf[:n]); err != nil {
 		return contextCauseOr(ctx, err)
 	}
 	return p.part.put(i, buf[:n])
@@ -357,8 +357,8 @@ func (f *Fetcher) newWatchdog(cancel context.CancelCauseFunc) *watchdog {
 
 func (w *watchdog) stop() { w.timer.Stop() }
 
-// pace returns a reader of r that keeps the configured rate and resets the watchdog on progress.
-func (f *Fetcher) pace(ctx context.Context, w *watchdog, r io.Reader) io.Reader {
+// rateLimitedReader wraps r in a reader that obeys the configured rate limit, and resets the stall watchdog whenever data arrives.
+func (f *Fetcher) rateLimitedReader(ctx context.Context, w *watchdog, r io.Reader) io.Reader {
 	return &pacedReader{ctx, f.limiter, w, r}
 }
 

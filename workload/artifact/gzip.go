@@ -16,9 +16,9 @@ import (
 type gzipWriter struct {
 	w      *bufio.Writer
 	sum    uint32 // CRC-32 of the input
-	size   uint32 // of the input, modulo 2^32
-	buf    []byte // up to one window of input that is already compressed, then the block to compress
-	start  int    // of the block in buf
+	size   uint32 // length of the input, modulo 2^32
+	buf    []byte // up to gzipWindow bytes of earlier input, followed by the block to compress next
+	start  int    // offset in buf at which the block to compress begins
 	finder matchFinder
 	tokens []token
 
@@ -34,7 +34,7 @@ const (
 
 func newGzipWriter(w io.Writer) io.WriteCloser {
 	z := &gzipWriter{w: bufio.NewWriterSize(w, 64<<10), buf: make([]byte, 0, gzipWindow+gzipBlock)}
-	_, _ = z.w.Write([]byte{0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255}) // Flush returns the error
+	_, _ = z.w.Write([]byte{0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255}) // the gzip header; a write error is returned later, by Close
 	return z
 }
 
@@ -57,7 +57,7 @@ func (z *gzipWriter) Close() error {
 	if len(z.buf) > z.start {
 		z.compressBlock()
 	}
-	z.putBits(1, 3) // the last block: stored, and empty
+	z.putBits(1, 3) // end with an empty, uncompressed block that is marked as final
 	end := binary.LittleEndian.AppendUint64(nil, z.bits)[:(z.nbits+7)/8]
 	end = append(end, 0, 0, 0xff, 0xff)
 	end = binary.LittleEndian.AppendUint32(end, z.sum)
@@ -65,7 +65,7 @@ func (z *gzipWriter) Close() error {
 	return z.w.Flush()
 }
 
-// compressBlock compresses buf from start on, and keeps the last window of the input for later matches.
+// compressBlock compresses z.buf[z.start:], and keeps the last gzipWindow bytes of input for later matches.
 func (z *gzipWriter) compressBlock() {
 	z.tokens = z.finder.tokens(z.tokens[:0], z.buf, z.start)
 	z.encode()
@@ -87,7 +87,7 @@ func (z *gzipWriter) putBits(v uint32, n int) {
 // encode writes the tokens as a block with Huffman codes of its own (RFC 1951, 3.2.7).
 func (z *gzipWriter) encode() {
 	literals, distances := make([]int, 286), make([]int, 30)
-	literals[256], distances[0], distances[1] = 1, 1, 1 // a code needs two symbols
+	literals[256], distances[0], distances[1] = 1, 1, 1 // count the end-of-block symbol, and two distances: a Huffman code needs two symbols
 	for _, t := range z.tokens {
 		if !t.isMatch() {
 			literals[t]++
@@ -99,11 +99,11 @@ func (z *gzipWriter) encode() {
 		distances[d]++
 	}
 
-	z.putBits(4, 3) // not the last block; own codes
+	z.putBits(4, 3) // block header: not final, with dynamic Huffman codes
 	z.putBits(286-257, 5)
 	z.putBits(30-1, 5)
 	z.putBits(19-4, 4)
-	for i := range 19 { // lengths of codes are written as four bits each; runs of them (the first three symbols) are not used
+	for i := range 19 { // the code-length alphabet: 4 bits for each length; its 3 repeat symbols are unused
 		if i < 3 {
 			z.putBits(0, 3)
 		} else {
@@ -111,7 +111,7 @@ func (z *gzipWriter) encode() {
 		}
 	}
 
-	lit, dist := newCode(literals), newCode(distances)
+	lit, dist := buildHuffmanCodes(literals), buildHuffmanCodes(distances)
 	for _, s := range slices.Concat(lit, dist) {
 		z.putBits(uint32(bits.Reverse8(uint8(s.n))>>4), 4)
 	}
@@ -171,9 +171,9 @@ type huffmanCode struct {
 	n    int
 }
 
-// newCode makes the canonical Huffman code for the given symbol frequencies, of at
+// buildHuffmanCodes makes the canonical Huffman code for the given symbol frequencies, of at
 // most 15 bits.
-func newCode(counts []int) []huffmanCode {
+func buildHuffmanCodes(counts []int) []huffmanCode {
 	counts = slices.Clone(counts)
 	lengths := codeLengths(counts)
 	for slices.Max(lengths) > 15 {
@@ -213,7 +213,7 @@ func codeLengths(counts []int) []int {
 		weight[i] = counts[leaf]
 	}
 
-	leaf, inner := 0, n // the lightest of each kind that has no parent yet
+	leaf, inner := 0, n // the lightest leaf and the lightest inner node that have no parent yet
 	for node := n; node < 2*n-1; node++ {
 		for range 2 {
 			lightest := &inner
@@ -238,8 +238,8 @@ func codeLengths(counts []int) []int {
 
 // matchFinder finds repetitions of earlier bytes, using hash chains.
 type matchFinder struct {
-	head [1 << 15]int32                // by the hash of four bytes: 1 + their last position
-	prev [gzipWindow + gzipBlock]int32 // by position: 1 + the previous position with the same hash
+	head [1 << 15]int32                // for each hash of four bytes, the last position with that hash, plus 1
+	prev [gzipWindow + gzipBlock]int32 // for each position, the previous position with the same hash, plus 1
 }
 
 // maxMatchCandidates is how many earlier positions are compared in the search for a match.

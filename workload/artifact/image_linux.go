@@ -29,14 +29,14 @@ func (s *Images) UnpackedLayer(d Digest) bool {
 	return ok
 }
 
-// Unpack unpacks a platform of the image d, unless that is already done, and returns the directory that image.Unpacked
-// describes. The layers must be in the store, and the caller must be root.
+// Unpack unpacks one platform's variant of the image d, unless that is already done, and returns its directory; see
+// image.Unpacked for the layout. The layers must be in the store, and the caller must be root.
 //
-// Each layer is unpacked once, to numbered files. The root file system of an image is made of
-// hard links to them, so images share the files of their common layers. No name from a layer
-// reaches the disk before image.Tree has resolved it.
+// Each layer is unpacked once, into files that are named by number. The root file system of an image is made of hard links
+// to them, so images share the files of their common layers. No path from a layer is used on disk before image.Tree has
+// resolved it.
 func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string, error) {
-	dir, err := s.ensureTree(ctx, d, suffixImage, func(temp string) (int64, error) {
+	dir, err := s.ensureUnpackedDir(ctx, d, suffixImage, func(temp string) (int64, error) {
 		t, layers, err := s.applyLayers(p, func(d Digest) (string, error) { return s.UnpackLayer(ctx, d, func(int64) {}) })
 		if err != nil {
 			return 0, err
@@ -50,10 +50,10 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 			return 0, err
 		}
 
-		w := rootWriter{root: filepath.Join(temp, image.RootDir), layers: layers, disk: s.store.disk, made: map[*image.File]string{}}
+		w := rootFSWriter{root: filepath.Join(temp, image.RootDir), layers: layers, disk: s.store.disk, made: map[*image.File]string{}}
 		err = w.write(ctx, t)
 		if w.lost != nil { // something else has changed a layer's files, so unpack that layer again next time
-			err = errors.Join(err, s.dropTree(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
+			err = errors.Join(err, s.discardUnpackedDir(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
 		}
 		return w.bytes, err
 	})
@@ -66,12 +66,12 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 // UnpackLayer unpacks one stored layer, unless that is already done, and returns the layer's directory. It calls
 // progress with the number of bytes of the package that it has read.
 func (s *Images) UnpackLayer(ctx context.Context, d Digest, progress func(done int64)) (string, error) {
-	return s.ensureTree(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
-		out, buf := &spaceWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
+	return s.ensureUnpackedDir(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
+		out, buf := &spaceCheckingWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
 		listing, err := s.scanLayer(ctx, d, temp, progress, func(i int, e image.Entry, content io.Reader) error {
 			size += e.Size
 			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
-				out.w = holeWriter{f}
+				out.w = sparseFileWriter{f}
 				_, err := io.CopyBuffer(out, content, buf)
 				return err
 			})
@@ -86,7 +86,7 @@ func createFile(path string, e image.Entry, fill func(*os.File) error) error {
 	if err != nil {
 		return &fs.PathError{Op: "create", Path: path, Err: err}
 	}
-	f := os.NewFile(uintptr(fd), path) // os.OpenFile would try to register it with the poller
+	f := os.NewFile(uintptr(fd), path) // unlike os.OpenFile, this does not try to register the file with Go's poller
 	if err := errors.Join(fill(f), f.Close()); err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func setAttributes(path string, e image.Entry) error {
 		if err = unix.Lsetxattr(path, "security.capability", []byte(e.Caps), 0); errors.Is(err, unix.EINVAL) {
 			return refused("%q has capabilities that the kernel cannot read", clip.Text(e.Name))
 		} else if errors.Is(err, unix.ENOTSUP) {
-			err = nil // the program runs without them, as under Docker
+			err = nil // the file system cannot store capabilities; go on without them, as Docker does
 		}
 	}
 	if err == nil {
@@ -120,22 +120,22 @@ func setAttributes(path string, e image.Entry) error {
 
 func setSeconds[T int32 | int64](to *T, seconds int64) { *to = T(seconds) }
 
-// rootWriter writes the root file system of an image.
-type rootWriter struct {
+// rootFSWriter writes the root file system of an image.
+type rootFSWriter struct {
 	root   string
 	layers []string    // the directories of the unpacked layers
 	bytes  int64       // bytes written that are not shared with the layers
 	lost   *image.File // a file that is missing from its layer's directory, or has the wrong size
 
 	disk    *disk
-	checked int64                  // the value of bytes up to which the free space is checked
-	made    map[*image.File]string // the paths of the files that are not shared, for their hard links
+	checked int64                  // free space is checked again once w.bytes exceeds this value
+	made    map[*image.File]string // where each file that is not shared with a layer was written, for hard links to it
 }
 
 // dirBytes is the disk usage that is assumed for each directory.
 const dirBytes = 4 << 10
 
-func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
+func (w *rootFSWriter) write(ctx context.Context, t *image.Tree) error {
 	type dir struct {
 		path string
 		file *image.File
@@ -150,7 +150,7 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 			return err
 		}
 	}
-	for _, d := range slices.Backward(dirs) { // last, because new entries change the time
+	for _, d := range slices.Backward(dirs) { // set directory attributes last, because creating entries changes the mtime
 		if err := setAttributes(d.path, d.file.Entry); err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 	return nil
 }
 
-func (w *rootWriter) create(ctx context.Context, path, name string, f *image.File) (err error) {
+func (w *rootFSWriter) create(ctx context.Context, path, name string, f *image.File) (err error) {
 	switch {
 	case f.Type == tar.TypeDir:
 		if err := w.reserve(ctx, dirBytes); err != nil {
@@ -184,7 +184,7 @@ func (w *rootWriter) create(ctx context.Context, path, name string, f *image.Fil
 }
 
 // reserve counts n more written bytes. It returns a *SpaceError if they do not fit on the disk.
-func (w *rootWriter) reserve(ctx context.Context, n int64) error {
+func (w *rootFSWriter) reserve(ctx context.Context, n int64) error {
 	if w.bytes += n; w.bytes <= w.checked {
 		return nil
 	}
@@ -192,31 +192,31 @@ func (w *rootWriter) reserve(ctx context.Context, n int64) error {
 	return w.disk.checkSpace(ctx, n)
 }
 
-// needsOneLink reports whether a file must be copied rather than hard-linked, because programs refuse it if it has
-// several links. Cron and mail servers refuse their own files, and gzip, xz and bzip2 refuse a file that they are to
-// replace. Compressed files in /usr/share are exempt: there are many, and nothing unpacks them in place.
-func needsOneLink(name string) bool {
+// mustNotBeHardLinked reports whether a file must be copied rather than hard-linked, because programs reject it if it has several
+// links. Cron and mail servers do so for their files in /etc and /var/spool, and gzip, xz and bzip2 for a file that they are
+// to replace. Compressed files in /usr/share are exempt: there are many, and nothing unpacks them in place.
+func mustNotBeHardLinked(name string) bool {
 	packed := slices.Contains([]string{".gz", ".tgz", ".xz", ".bz2"}, filepath.Ext(name)) && !strings.HasPrefix(name, "usr/share/")
 	return packed || strings.HasPrefix(name, "etc/") || strings.HasPrefix(name, "var/spool/")
 }
 
 // linkOrCopy hard-links a file of a layer into the image's root. It copies the file if it must have a single link, or if
 // linking fails.
-func (w *rootWriter) linkOrCopy(ctx context.Context, path, name string, f *image.File) error {
+func (w *rootFSWriter) linkOrCopy(ctx context.Context, path, name string, f *image.File) error {
 	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
 	if info, err := os.Lstat(stored); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.Size {
 		w.lost = f
 		return fmt.Errorf("the stored file of %q was removed or changed; the next try unpacks its layer again", clip.Text(name))
 	}
 
-	if !needsOneLink(name) && os.Link(stored, path) == nil {
+	if !mustNotBeHardLinked(name) && os.Link(stored, path) == nil {
 		return nil
 	}
 
 	if err := w.reserve(ctx, f.Size); err != nil {
 		return err
 	}
-	from, err := os.Open(stored) // linking may have failed because the file has the maximum number of links
+	from, err := os.Open(stored) // copy instead; a link can fail, for example at the maximum number of links
 	if err != nil {
 		return err
 	}

@@ -19,20 +19,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// Suffixes for the unpacked directories of images and layers, appended to the package's digest. No plain file can have
-// these names. Only root may enter the directories, because images hold setuid programs.
+// Suffixes for the unpacked directories of images and layers, appended to the package's digest. They cannot clash with the
+// directory of a single-file package. Only root may enter the directories, because images hold setuid programs.
 const (
-	suffixList  = ".@list"  // contains only fileListing
-	suffixLayer = ".@layer" // contains fileListing, and each non-empty file, named by its index in the listing
-	suffixImage = ".@image" // see image.Unpacked
+	suffixList  = ".@list"  // a layer that was only listed; the directory contains just fileListing
+	suffixLayer = ".@layer" // an unpacked layer: fileListing, and each non-empty file named by its index in it
+	suffixImage = ".@image" // an unpacked image with its root file system; see image.Unpacked
 
-	fileListing = "listing" // the entries of a layer in CBOR, then the SHA-256 of those bytes
+	fileListing = "listing" // file with a layer's entries in CBOR, followed by the SHA-256 of those bytes
 )
 
 // Images lists and unpacks the container images of a store. Its methods may be called from any goroutine.
 type Images struct {
 	store    *Store
-	building sync.Map // by directory name, a channel that is closed when its builder ends
+	building sync.Map // maps each directory being built to a channel that is closed when that ends
 }
 
 // Read reads and decodes the description of the image d from the store.
@@ -70,7 +70,7 @@ func (s *Images) List(ctx context.Context, p image.Platform) (*image.Tree, error
 		if dir, ok := s.treeDir(d, suffixLayer); ok {
 			return dir, nil
 		}
-		return s.ensureTree(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, func(int64) {}, nil) })
+		return s.ensureUnpackedDir(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, func(int64) {}, nil) })
 	})
 	return t, err
 }
@@ -113,16 +113,16 @@ func (s *Images) readListing(d Digest, dir string) (entries []image.Entry, err e
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read its listing: %w", err), s.dropTree(d, dir))
+		return nil, errors.Join(fmt.Errorf("read its listing: %w", err), s.discardUnpackedDir(d, dir))
 	}
 	return entries, nil
 }
 
-func (s *Images) dropTree(d Digest, dir string) error {
+func (s *Images) discardUnpackedDir(d Digest, dir string) error {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	delete(s.store.entries.entry(d).trees, filepath.Base(dir))
-	return s.store.disk.dropTree(filepath.Base(dir))
+	return s.store.disk.removeUnpackedDir(filepath.Base(dir))
 }
 
 // treeDir returns the path of the unpacked directory of d with the given suffix, and whether it exists.
@@ -130,9 +130,9 @@ func (s *Images) treeDir(d Digest, suffix string) (string, bool) {
 	return s.store.findTree(d, d.hex()+suffix)
 }
 
-// ensureTree returns the unpacked directory of d with the given suffix. If there is none, fill makes it and returns its
-// size. Images share layers, so only one caller fills a directory, and the others wait.
-func (s *Images) ensureTree(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
+// ensureUnpackedDir returns the unpacked directory of d with the given suffix. If there is none, the fill callback writes its
+// content and returns its size. Images share layers, so only one caller fills a directory, and the others wait.
+func (s *Images) ensureUnpackedDir(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
 	done, err := s.lockTree(ctx, d.hex()+suffix)
 	if err != nil {
 		return "", err
@@ -152,7 +152,7 @@ func (s *Images) ensureTree(ctx context.Context, d Digest, suffix string, fill f
 	if err != nil {
 		return "", err
 	}
-	return dir, s.store.placeTree(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
+	return dir, s.store.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
 }
 
 // lockTree waits until no other goroutine builds the named directory, and reserves it until done is called.
@@ -170,8 +170,8 @@ func (s *Images) lockTree(ctx context.Context, name string) (done func(), err er
 	}
 }
 
-// scanLayer reads a stored layer, passes each of its files to store, and writes its listing into dir. It returns the
-// size of the listing.
+// scanLayer reads a stored layer, passes each of its files to the store callback, and writes the list of its entries into
+// dir. It returns the size of that list.
 func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress func(int64), store func(int, image.Entry, io.Reader) error) (int64, error) {
 	f, err := s.store.Open(d)
 	if err != nil {
@@ -185,7 +185,7 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress f
 
 	sum := sha256.New()
 	r := io.TeeReader(contextReader{ctx, &progressReader{r: f, progress: progress}}, sum)
-	data := &nonZeroLimit{left: info.Size()*s.store.cfg.Limits.Ratio + ratioExemptBytes, next: store}
+	data := &nonZeroByteLimiter{left: info.Size()*s.store.cfg.Limits.Ratio + ratioExemptBytes, next: store}
 	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, data.left+exemptZeroBytes), data.store)
 	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !matchesDigest(f, d) {
 		return 0, errors.Join(ErrCorrupt, s.store.removeCorrupt(d))

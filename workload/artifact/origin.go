@@ -122,7 +122,7 @@ func (f *Fetcher) tryURL(ctx context.Context, client *http.Client, r Request, u 
 	if err != nil {
 		var inner *url.Error
 		if errors.As(err, &inner) {
-			err = inner.Err // without the address, which the caller names
+			err = inner.Err // unwrap the error to drop the URL; the caller adds the server's name
 		}
 		return contextCauseOr(ctx, err)
 	}
@@ -147,7 +147,8 @@ func rangeStartsAt(resp *http.Response, have int64) bool {
 	return strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", have))
 }
 
-// appendResponse appends the response's body to the first have bytes of the file.
+// appendResponse writes the response's body to the file, after the bytes that are already downloaded. The argument have is
+// their number.
 func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, have int64, resp *http.Response, w *watchdog, r Request) error {
 	s := f.cfg.Store
 	if have+max(resp.ContentLength, 0) > s.cfg.Limits.Package {
@@ -164,8 +165,8 @@ func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, have int64,
 		return &diskError{err}
 	}
 
-	out := &spaceWriter{ctx: ctx, disk: s.disk, w: &downloadWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
-	n, err := io.Copy(out, io.LimitReader(f.pace(ctx, w, resp.Body), s.cfg.Limits.Package-have+1))
+	out := &spaceCheckingWriter{ctx: ctx, disk: s.disk, w: &downloadWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
+	n, err := io.Copy(out, io.LimitReader(f.rateLimitedReader(ctx, w, resp.Body), s.cfg.Limits.Package-have+1))
 	if err == nil && have+n > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
 	}

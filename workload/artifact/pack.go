@@ -19,12 +19,12 @@ import (
 type Local struct {
 	Digest Digest
 	Size   int64
-	Name   string // of the source file or directory
+	Name   string // base name of the file or directory that the package was made from
 
 	file  *os.File
 	temp  bool
 	tree  *tree                                  // the names of the files in the package
-	write func(context.Context, io.Writer) error // writes the content as a tar; nil for an archive
+	write func(context.Context, io.Writer) error // writes the content as a tar; nil if an existing archive is used as it is
 }
 
 // Prepare makes a package of a path. An archive is used as it is. A directory or a plain file is packed reproducibly, so
@@ -34,8 +34,8 @@ func Prepare(ctx context.Context, path string) (*Local, error) {
 	return PrepareFor(ctx, path, isZipProgram(path))
 }
 
-// PrepareFor is like Prepare, but the caller decides how a zip is treated. With whole, the zip is packed as a plain
-// file, unless it contains a file with its own name.
+// PrepareFor is like Prepare, but the caller decides how a zip is treated. If whole is set, hosts get the zip as a single
+// file instead of its content. The exception is a zip that contains a file with the zip's own name.
 func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -67,7 +67,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 		err = l.computeDigest(ctx)
 	}
 	if err == nil {
-		l.tree, err = checkedTree(ctx, l.file, "", Limits{})
+		l.tree, err = dryRunUnpack(ctx, l.file, "", Limits{})
 	}
 	return l, err
 }
@@ -76,7 +76,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 func PrepareTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*Local, error) {
 	l := &Local{Name: name, write: write}
 	err := l.pack(ctx, newGzipWriter)
-	if l.write = nil; err == nil { // no earlier release has packed it, so Earlier must return nil
+	if l.write = nil; err == nil { // clear l.write so that Local.Earlier returns nil: no old release packed such tars
 		err = l.computeDigest(ctx)
 	}
 	if err == nil {
@@ -138,16 +138,16 @@ func (l *Local) loadFile(ctx context.Context, path string, whole bool) error {
 	return l.pack(ctx, newGzipWriter)
 }
 
-// Earlier packs the same content as the first release did, so that an app whose directory has not changed since keeps
-// its version. It returns nil for an archive. The digest stays the same only while the zstd library writes the same
-// bytes, which a test checks.
+// Earlier packs the same content in the format of ganglion's first release (zstd), so that an app whose directory has not
+// changed since keeps its digest and version. It returns nil for an archive. The digest stays the same only while the zstd
+// library writes the same bytes, which a test checks.
 func (l *Local) Earlier(ctx context.Context) (*Local, error) {
 	if l.write == nil {
 		return nil, nil
 	}
 	e := &Local{Name: l.Name, write: l.write}
 	err := e.pack(ctx, func(w io.Writer) io.WriteCloser {
-		z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault)) // fails for bad options alone
+		z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault)) // fails only for invalid options
 		return z
 	})
 	if err == nil {

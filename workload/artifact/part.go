@@ -28,21 +28,21 @@ type partialPackage struct {
 	left int
 
 	summing sync.Mutex
-	sum     hash.Hash // hash of the leading chunks; summed is their number
+	sum     hash.Hash // running hash of the whole package, over the first p.summed chunks
 	summed  int
 }
 
-// partStore keeps the files of unfinished fetches, and admits one fetch per package.
-type partStore struct {
+// partialFetchStore keeps the files of unfinished fetches, and admits one fetch per package.
+type partialFetchStore struct {
 	disk *disk
 	log  *slog.Logger
 
 	mu       sync.Mutex
-	fetching map[Digest]chan struct{} // closed when the fetch ends
+	fetching map[Digest]chan struct{} // for each package being fetched, a channel that is closed when the fetch ends
 }
 
 // claim reserves d for one fetch. It waits until another fetch of d has ended.
-func (s *partStore) claim(ctx context.Context, d Digest) error {
+func (s *partialFetchStore) claim(ctx context.Context, d Digest) error {
 	for {
 		s.mu.Lock()
 		ended := s.fetching[d]
@@ -61,7 +61,7 @@ func (s *partStore) claim(ctx context.Context, d Digest) error {
 	}
 }
 
-func (s *partStore) release(d Digest) {
+func (s *partialFetchStore) release(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.fetching[d])
@@ -70,7 +70,7 @@ func (s *partStore) release(d Digest) {
 
 // open opens the partly fetched file of d, and finds the chunks that it already has. It fails if the missing chunks do
 // not fit on the disk.
-func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *partialPackage, err error) {
+func (s *partialFetchStore) open(ctx context.Context, d Digest, c Chunks) (_ *partialPackage, err error) {
 	f, err := os.OpenFile(s.disk.path(dirParts, d.hex()), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
@@ -134,18 +134,18 @@ func (p *partialPackage) put(i int, data []byte) error {
 	}
 	p.mu.Unlock()
 
-	if !p.summing.TryLock() { // a later call catches up
+	if !p.summing.TryLock() { // another goroutine is hashing; a later call will hash this chunk
 		return nil
 	}
 	defer p.summing.Unlock()
 	if i == p.summed {
 		p.hashNextChunk(data)
 	}
-	return p.catchUp(data)
+	return p.hashPendingChunks(data)
 }
 
-// hashNextChunk adds the next chunk to the package's hash and starts its write-back to the disk, so that finish waits
-// for neither. The caller holds summing.
+// hashNextChunk adds the next chunk to the package's hash, and starts writing it back to the disk. Both are done early so
+// that completing the package is quick. The caller holds the mutex p.summing.
 func (p *partialPackage) hashNextChunk(data []byte) {
 	off, n := p.chunks.span(p.summed)
 	startWriting(p.f, off, n)
@@ -153,9 +153,9 @@ func (p *partialPackage) hashNextChunk(data []byte) {
 	p.summed++
 }
 
-// catchUp hashes the chunks that came out of order, up to the first that is missing. It may read into buf. The caller
-// holds summing.
-func (p *partialPackage) catchUp(buf []byte) error {
+// hashPendingChunks adds the chunks that arrived out of order to the package's hash, up to the first missing one. It may overwrite
+// buf. The caller holds the mutex p.summing.
+func (p *partialPackage) hashPendingChunks(buf []byte) error {
 	for p.has(p.summed) {
 		off, n := p.chunks.span(p.summed)
 		buf = slices.Grow(buf[:0], int(n))[:n]
@@ -194,7 +194,7 @@ func (p *partialPackage) missing() (out []int) {
 func (p *partialPackage) finish(into *Store, name string) error {
 	p.summing.Lock()
 	defer p.summing.Unlock()
-	if err := p.catchUp(nil); err != nil {
+	if err := p.hashPendingChunks(nil); err != nil {
 		return err
 	}
 	if got := digestOf(p.sum.Sum(nil)); got != p.digest {
@@ -212,7 +212,7 @@ func (e *diskError) Error() string { return "write package: " + e.err.Error() }
 func (e *diskError) Unwrap() error { return e.err }
 
 // openDownload opens the file for a download of d from a URL, and returns how many bytes it already has.
-func (s *partStore) openDownload(d Digest) (f *os.File, have int64, err error) {
+func (s *partialFetchStore) openDownload(d Digest) (f *os.File, have int64, err error) {
 	f, err = os.OpenFile(s.disk.path(dirParts, d.hex()+".tail"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, 0, err
@@ -225,7 +225,7 @@ func (s *partStore) openDownload(d Digest) (f *os.File, have int64, err error) {
 }
 
 // drop removes the partial files of d.
-func (s *partStore) drop(d Digest) {
+func (s *partialFetchStore) drop(d Digest) {
 	for _, name := range []string{d.hex(), d.hex() + ".tail"} {
 		if err := os.Remove(s.disk.path(dirParts, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			s.log.Warn("remove part of a package", "package", d.Short(), "error", err)
@@ -234,7 +234,7 @@ func (s *partStore) drop(d Digest) {
 }
 
 // dropUnwanted removes the partly fetched packages that are neither wanted nor being fetched.
-func (s *partStore) dropUnwanted(wanted map[Digest]bool) error {
+func (s *partialFetchStore) dropUnwanted(wanted map[Digest]bool) error {
 	files, err := os.ReadDir(s.disk.path(dirParts))
 	if err != nil {
 		return err
@@ -251,7 +251,7 @@ func (s *partStore) dropUnwanted(wanted map[Digest]bool) error {
 }
 
 // isFetching reports whether a fetch of the package is in progress.
-func (s *partStore) isFetching(d Digest) bool {
+func (s *partialFetchStore) isFetching(d Digest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.fetching[d] != nil

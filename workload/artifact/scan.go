@@ -17,7 +17,7 @@ import (
 // files that a crash has damaged.
 type scanner struct {
 	disk    *disk
-	limit   int64 // Limits.Package
+	limit   int64 // maximum size of a package, in bytes (Limits.Package)
 	log     *slog.Logger
 	entries index
 }
@@ -127,8 +127,8 @@ func (s *scanner) scanTrees() error {
 	return nil
 }
 
-// treeMeta reads the metadata of an unpacked package. If that is damaged and a process runs from the directory, the
-// directory was complete in this boot, and gets new metadata.
+// treeMeta reads the metadata of an unpacked package. If the metadata is damaged but a process runs from the directory,
+// treeMeta rebuilds it, because the process shows that the directory was complete in this boot.
 func (s *scanner) treeMeta(name string) (m treeMeta, err error) {
 	dir := s.disk.path(dirTrees, name)
 	if _, err := os.Lstat(dir); err != nil {

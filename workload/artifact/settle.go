@@ -24,14 +24,14 @@ func (s *Store) Settle(ctx context.Context) error {
 
 	var errs []error
 	for _, name := range names {
-		if err := s.settle(ctx, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // removed meanwhile
+		if err := s.flushUnpackedDirOnce(ctx, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // ignore a directory that has been removed meanwhile
 			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (s *Store) settle(ctx context.Context, name string) error {
+func (s *Store) flushUnpackedDirOnce(ctx context.Context, name string) error {
 	var m treeMeta
 	path := s.disk.path(dirTrees, name+metaSuffix)
 	if err := readJSON(path, &m); err != nil || m.Settled {

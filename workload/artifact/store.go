@@ -19,9 +19,9 @@ import (
 // The directories and files of a store. Copies may traverse the store and dirTrees to reach their unpacked package; the
 // rest is private to the agent.
 const (
-	dirPackages = "packages" // <hex>: a whole package; <hex>.meta: its Chunks and name
+	dirPackages = "packages" // complete packages, named by hex digest; HEX.meta has the chunk hashes and name
 	dirParts    = "parts"    // packages that are being fetched
-	dirTrees    = "trees"    // <hex>: an unpacked package; <hex>.meta: its size
+	dirTrees    = "trees"    // unpacked packages, named by hex digest; HEX.meta has the unpacked size
 	dirTemp     = "tmp"      // unfinished work; emptied by Open
 	fileOrder   = "order.json"
 	fileAges    = "ages.json"
@@ -31,14 +31,14 @@ const (
 
 // Config configures a Store.
 type Config struct {
-	Dir    string // made if absent
+	Dir    string // the store's directory; created if it does not exist
 	Limits Limits
 	// Spare is how many bytes of the file system the store leaves free for other programs. Default 64 MiB.
 	Spare int64
-	// MakeRoom is called before a write of need bytes fails for lack of space. It may remove
+	// MakeRoom is called, with the number of bytes needed, when a write is about to fail for lack of space. It may remove
 	// packages, and the write goes on if it then fits. May be nil.
 	MakeRoom func(ctx context.Context, need int64)
-	Logger   *slog.Logger // default: none
+	Logger   *slog.Logger // default: discard the log
 }
 
 func (c *Config) validate() error {
@@ -64,7 +64,7 @@ type Store struct {
 
 	cfg   Config
 	disk  *disk
-	parts *partStore
+	parts *partialFetchStore
 
 	mu         sync.Mutex
 	entries    index
@@ -78,7 +78,7 @@ type index map[Digest]*entry
 type entry struct {
 	meta       meta
 	hasPackage bool
-	trees      map[string]int64 // bytes by the name of the directory
+	trees      map[string]int64 // size in bytes of each unpacked directory, keyed by its name
 	used       uint64
 }
 
@@ -107,9 +107,9 @@ func (m treeMeta) valid() bool {
 // Info describes a package in a store.
 type Info struct {
 	Digest   Digest
-	Name     string // given when it was pushed; for display
-	Size     int64  // bytes of the package; 0 if only unpacked trees are left
-	Unpacked int64  // bytes of its unpacked trees
+	Name     string // display name under which the package was pushed
+	Size     int64  // size of the packed package in bytes; 0 if only its unpacked files are left
+	Unpacked int64  // total size of the package's unpacked files, in bytes
 	Used     uint64 // orders packages by last use; higher is more recent
 }
 
@@ -120,7 +120,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, freeUpSpace: cfg.MakeRoom}, entries: index{}}
 	s.Images = &Images{store: s}
-	s.parts = &partStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
+	s.parts = &partialFetchStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
 	if err := s.disk.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open artifact store: %w", err)
 	}
@@ -128,7 +128,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := errors.Join(scan.scanPackages(), scan.scanTrees()); err != nil {
 		return nil, fmt.Errorf("open artifact store: %w", err)
 	}
-	s.loadOrder()
+	s.loadLRUOrder()
 	return s, nil
 }
 
@@ -159,7 +159,7 @@ func (s *Store) Open(d Digest) (*os.File, error) {
 	}
 	f, err := os.Open(s.disk.path(dirPackages, d.hex()))
 	if errors.Is(err, fs.ErrNotExist) {
-		err = ErrAbsent // the file was removed from outside
+		err = ErrAbsent // something other than the store has removed the file
 		s.mu.Lock()
 		s.entries.entry(d).hasPackage = false
 		s.mu.Unlock()
@@ -235,8 +235,8 @@ func (s *Store) markUsed(d Digest) {
 
 // PutOptions describe the package to store.
 type PutOptions struct {
-	Want Digest // refuse other content; empty: accept any
-	Name string // for display
+	Want Digest // the expected digest; other content is refused. Empty accepts any
+	Name string // display name of the package
 	Size int64  // expected bytes, so that a lack of space shows before the transfer; 0: unknown
 }
 
@@ -281,7 +281,7 @@ func (s *Store) receive(ctx context.Context, f *os.File, sum *chunker, r io.Read
 	const block = 1 << 20
 	var hashing sync.WaitGroup
 	defer hashing.Wait()
-	out := &spaceWriter{ctx: ctx, disk: s.disk, w: f}
+	out := &spaceCheckingWriter{ctx: ctx, disk: s.disk, w: f}
 	for buf, other := new(bytes.Buffer), new(bytes.Buffer); ; buf, other = other, buf {
 		buf.Reset()
 		n, err := buf.ReadFrom(io.LimitReader(r, block))
@@ -334,18 +334,18 @@ func firstNonEmpty(now, before string) string {
 	return now
 }
 
-// spaceWriter is a writer that fails with a *SpaceError before the file system is full.
-type spaceWriter struct {
+// spaceCheckingWriter is a writer that fails with a *SpaceError before the file system is full.
+type spaceCheckingWriter struct {
 	ctx   context.Context
 	disk  *disk
 	w     io.Writer
-	since int64 // bytes since the last check
+	since int64 // bytes written since free space was last checked
 }
 
 // spaceCheckBytes is how many bytes are written between two checks of the free space.
 const spaceCheckBytes = 8 << 20
 
-func (r *spaceWriter) Write(p []byte) (int, error) {
+func (r *spaceCheckingWriter) Write(p []byte) (int, error) {
 	if r.since == 0 || r.since > spaceCheckBytes {
 		if err := r.disk.checkSpace(r.ctx, int64(len(p))); err != nil {
 			return 0, err
@@ -360,7 +360,7 @@ func (r *spaceWriter) Write(p []byte) (int, error) {
 // SpaceError reports that the file system lacks the free space for a package.
 type SpaceError struct {
 	Dir        string
-	Need, Free int64 // bytes; Free excludes Config.Spare
+	Need, Free int64 // bytes needed, and bytes available after subtracting Config.Spare
 }
 
 func (e *SpaceError) Error() string {

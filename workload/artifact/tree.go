@@ -22,7 +22,7 @@ const (
 	modeFile fs.FileMode = 0o444
 	modeExec fs.FileMode = 0o555
 
-	modeUnfinished fs.FileMode = 0o700 // of a directory while the package is being unpacked
+	modeUnfinished fs.FileMode = 0o700 // mode of a directory while the package is still being unpacked
 )
 
 // entryKind is the type of an entry of an unpacked package.
@@ -39,19 +39,19 @@ const (
 // can direct a write elsewhere; the os.Root beneath is a second safeguard. Without a root it only checks the archive and
 // writes nothing.
 type tree struct {
-	root   *os.Root     // nil if the archive is only checked
-	out    *spaceWriter // set with root
+	root   *os.Root             // nil if the archive is only checked
+	out    *spaceCheckingWriter // writes file content and checks the free space; nil if root is nil
 	lim    Limits
-	packed int64 // bytes of the package
-	plain  bool  // the package itself is a file of the tree
+	packed int64 // size of the packed package, in bytes
+	plain  bool  // the package's own file was stored unextracted in the tree
 
 	names map[string]entryKind
 	dirs  []string
 	links map[string]string // symbolic links, which are made after all other entries
 	bytes int64
 
-	notExecutable map[string]string // when checking: why the kernel could not execute a file
-	sums          map[string]string // when listing: see Files
+	notExecutable map[string]string // why the kernel could not execute a file, by path; filled only if root is nil
+	sums          map[string]string // fingerprint of each file, by path; nil unless the function Files is listing them
 }
 
 func newTree(root *os.Root, lim Limits, packed int64) *tree {
@@ -189,8 +189,9 @@ func (t *tree) writeFile(name string, exec bool, r io.Reader) (n int64, err erro
 	return n, errors.Join(err, f.Chmod(mode), f.Close())
 }
 
-// symlink notes a symbolic link, to be made at the end. The target must be relative and stay inside the package. It may
-// have ".." only at its beginning, so that the element before a ".." is never itself a link.
+// symlink validates and records a symbolic link, which is created after all other entries. The target must be relative and
+// stay inside the package. It may have ".." only at its beginning, because a ".." that follows another symlink could lead
+// outside.
 func (t *tree) symlink(name, target string) error {
 	if name == "" {
 		return refused("a link without a name")

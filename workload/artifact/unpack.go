@@ -60,8 +60,8 @@ type packageFile interface {
 	io.Seeker
 }
 
-// unpack unpacks the package f into t, and returns the digest of all bytes that it read. If the package is not an
-// archive, it becomes a file with the name plain.
+// unpack unpacks the package f into t, and returns the digest of all bytes that it read. A package that is not an archive
+// becomes a single file, named by the last argument.
 func unpack(ctx context.Context, t *tree, f packageFile, plain string) (Digest, error) {
 	head := make([]byte, headSize)
 	n, err := f.ReadAt(head, 0)
@@ -151,7 +151,7 @@ func untar(ctx context.Context, t *tree, r io.Reader) error {
 // headerAllowance is the average number of header bytes that each file of a tar may have.
 const headerAllowance = 4 << 10
 
-// cappedReader is a reader that fails with ErrRefused after more than left bytes.
+// cappedReader is a reader that fails with ErrRefused once a limit on the bytes read is exceeded.
 type cappedReader struct {
 	r    io.Reader
 	left int64
@@ -204,14 +204,14 @@ func asDamagedArchive(err error) error {
 	return refused("the archive is damaged: %v", err)
 }
 
-// Check reads a package as Unpack does but writes nothing, so that a package that
-// every host would refuse fails when it is pushed. Plain is as for Unpack.
+// Check reads a package as Store.Unpack does but writes nothing, so that a package that every host would refuse already
+// fails when it is pushed. The argument plain is the file name for a package that is not an archive.
 func Check(ctx context.Context, f *os.File, plain string, lim Limits) error {
-	_, err := checkedTree(ctx, f, plain, lim)
+	_, err := dryRunUnpack(ctx, f, plain, lim)
 	return err
 }
 
-func checkedTree(ctx context.Context, f *os.File, plain string, lim Limits) (*tree, error) {
+func dryRunUnpack(ctx context.Context, f *os.File, plain string, lim Limits) (*tree, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -228,9 +228,9 @@ func checkedTree(ctx context.Context, f *os.File, plain string, lim Limits) (*tr
 	return t, err
 }
 
-// treeNames returns the names of the directories that a package may be unpacked to. An archive uses its digest. A plain
-// file uses its digest and the file name plain.
-func treeNames(d Digest, plain string) []string {
+// unpackedDirNames returns the names of the directories that a package may be unpacked to: DIGEST for an archive, and DIGEST.NAME
+// for a single file with the given name.
+func unpackedDirNames(d Digest, plain string) []string {
 	names := []string{d.hex()}
 	if plain = cleanName(plain); plain != "" {
 		names = append(names, d.hex()+"."+plain)
@@ -243,9 +243,10 @@ func digestOfTree(name string) (Digest, error) {
 	return ParseDigest(digestPrefix + hexed)
 }
 
-// Tree returns the directory that a package is unpacked to, and whether it has been unpacked. Plain is as for Unpack.
+// Tree returns the directory that a package is unpacked to, and whether it has been unpacked. The argument plain is the file
+// name for a package that is not an archive.
 func (s *Store) Tree(d Digest, plain string) (dir string, ok bool) {
-	for _, name := range treeNames(d, plain) {
+	for _, name := range unpackedDirNames(d, plain) {
 		if dir, ok = s.findTree(d, name); ok {
 			return dir, true
 		}
@@ -259,7 +260,7 @@ func (s *Store) findTree(d Digest, name string) (dir string, ok bool) {
 	if dir = s.disk.path(dirTrees, name); !s.hasTree(d, name) {
 		return dir, false
 	}
-	if _, err := os.Lstat(dir); err != nil { // something else has removed it
+	if _, err := os.Lstat(dir); err != nil { // something other than the store has removed the directory
 		return dir, false
 	}
 	s.markUsed(d)
@@ -277,9 +278,9 @@ func (s *Store) hasTree(d Digest, name string) bool {
 	return ok
 }
 
-// Unpack unpacks a stored package, unless that is already done, and returns its directory. The directory is read-only,
-// is shared by all copies that run from it, and appears only when it is complete. If the package is not an archive, it
-// becomes a file with the name plain; plain may be empty if the package is known to be an archive.
+// Unpack unpacks a stored package, unless that is already done, and returns its directory. The directory is read-only, is
+// shared by all copies that run from it, and appears only when it is complete. A package that is not an archive becomes a
+// single file, named by the last argument. That name may be empty if the package is known to be an archive.
 //
 // ErrRefused means that the package's content breaks a rule or a limit. ErrCorrupt means that the stored package was
 // damaged and has been removed.
@@ -308,12 +309,12 @@ func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, err
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
 
-	names := treeNames(d, plain)
+	names := unpackedDirNames(d, plain)
 	if !t.plain {
 		names = names[:1]
 	}
 	dir = s.disk.path(dirTrees, names[len(names)-1])
-	if err := s.placeTree(temp, dir, d, treeMeta{Bytes: t.bytes, Files: len(t.names)}, modeDir); err != nil {
+	if err := s.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: t.bytes, Files: len(t.names)}, modeDir); err != nil {
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
 	return dir, nil
@@ -334,10 +335,10 @@ func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest,
 	}
 	defer root.Close()
 	t := newTree(root, s.cfg.Limits, info.Size())
-	t.out = &spaceWriter{ctx: ctx, disk: s.disk}
+	t.out = &spaceCheckingWriter{ctx: ctx, disk: s.disk}
 	got, err := unpack(ctx, t, f, cleanName(plain))
 	if err != nil {
-		// The package may be sound, and only this host's file of it damaged.
+		// Before blaming the package's content, check whether this host's stored file is corrupt.
 		if errors.Is(err, ErrRefused) && !matchesDigest(f, d) {
 			err = ErrCorrupt
 		}
@@ -369,14 +370,14 @@ func (s *Store) removeCorrupt(d Digest) error {
 	return err
 }
 
-// placeTree moves a completely unpacked package from temp to dir, and adds it to the index.
-func (s *Store) placeTree(temp, dir string, d Digest, m treeMeta, mode fs.FileMode) error {
+// commitUnpackedDir moves a completely unpacked package from temp to dir, and adds it to the index.
+func (s *Store) commitUnpackedDir(temp, dir string, d Digest, m treeMeta, mode fs.FileMode) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := dir[strings.LastIndex(dir, "/")+1:]
 	e := s.entries.entry(d)
 	if _, ok := e.trees[name]; ok { // a stale entry, whose directory something else has removed
-		if err := s.disk.dropTree(name); err != nil {
+		if err := s.disk.removeUnpackedDir(name); err != nil {
 			return err
 		}
 	}
@@ -386,7 +387,7 @@ func (s *Store) placeTree(temp, dir string, d Digest, m treeMeta, mode fs.FileMo
 	if err == nil {
 		err = os.Rename(temp, dir)
 	}
-	if err == nil { // only now: a read-only directory cannot be moved
+	if err == nil { // set the mode after the rename, because a read-only directory cannot be moved
 		err = os.Chmod(dir, mode)
 	}
 	if err == nil {

@@ -47,8 +47,8 @@ func unzip(ctx context.Context, t *tree, f packageFile) error {
 
 func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 	slashed := e.Name
-	if !hasModes(e) {
-		slashed = strings.ReplaceAll(slashed, `\`, "/") // as Compress-Archive writes paths
+	if !hasUnixModes(e) {
+		slashed = strings.ReplaceAll(slashed, `\`, "/") // PowerShell's Compress-Archive writes paths with backslashes
 	}
 	name, err := t.cleanPath(slashed)
 	if err != nil {
@@ -77,15 +77,15 @@ func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 		}
 		return t.symlink(name, string(target))
 	}
-	if hasModes(e) {
+	if hasUnixModes(e) {
 		return t.addFile(name, mode&0o111 != 0, contextReader{ctx, r})
 	}
 	head, body := peek(contextReader{ctx, r})
 	return t.addFile(name, bytes.HasPrefix(head, []byte("#!")) || bytes.HasPrefix(head, []byte("\x7fELF")), body)
 }
 
-// hasModes reports whether an entry has Unix modes. Windows, Java and many libraries write none.
-func hasModes(e *zip.File) bool {
+// hasUnixModes reports whether an entry has Unix modes. Windows, Java and many libraries write none.
+func hasUnixModes(e *zip.File) bool {
 	const unix, macOS = 3, 19
 	system := e.CreatorVersion >> 8
 	return (system == unix || system == macOS) && e.ExternalAttrs>>16 != 0
@@ -94,7 +94,7 @@ func hasModes(e *zip.File) bool {
 // peek returns the first bytes of r, and a reader of all of r.
 func peek(r io.Reader) ([]byte, io.Reader) {
 	buf := bufio.NewReaderSize(&stickyErrorReader{r: r}, textfile.ScriptHead)
-	head, _ := buf.Peek(textfile.ScriptHead) // sticky repeats the error to the next Read
+	head, _ := buf.Peek(textfile.ScriptHead) // an error is not lost: stickyErrorReader returns it again on the next Read
 	return head, buf
 }
 
@@ -116,11 +116,11 @@ func isZipProgram(name string) bool {
 	return slices.Contains([]string{".jar", ".war", ".ear", ".pyz", ".pex"}, strings.ToLower(path.Ext(name)))
 }
 
-// zipHasEntry reports whether the zip archive at the path file has an entry with the given name.
+// zipHasEntry reports whether the zip archive at the given path has an entry with the given name.
 func zipHasEntry(file, name string) bool {
 	z, err := zip.OpenReader(file)
 	if err != nil {
-		return true // it is then checked as an archive, which names the damage
+		return true // the caller then checks the file as an archive, and reports the damage
 	}
 	defer z.Close()
 	return slices.ContainsFunc(z.File, func(e *zip.File) bool { return path.Clean(e.Name) == name })
@@ -132,11 +132,11 @@ func keepExecutableZip(ctx context.Context, t *tree, f packageFile, name string)
 	if !isZipProgram(name) || t.names[name] != kindNone {
 		return nil
 	}
-	t.plain = true // the tree depends on the name
+	t.plain = true // the content now depends on the file name, so the directory's name must include it
 	return t.addFile(name, true, contextReader{ctx, io.NewSectionReader(f, 0, t.packed)})
 }
 
-// cappedReaderAt fails once more than left bytes were read; negative means no bound.
+// cappedReaderAt is an io.ReaderAt that fails once a limit on the bytes read is exceeded. A negative limit means none.
 type cappedReaderAt struct {
 	r    io.ReaderAt
 	left int64
