@@ -11,7 +11,7 @@ import (
 func Now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("read CLOCK_BOOTTIME: " + err.Error()) // Linux has it since 2.6.39
+		panic("read CLOCK_BOOTTIME: " + err.Error()) // cannot happen: Linux has had this clock since 2.6.39
 	}
 	return time.Duration(ts.Nano())
 }
