@@ -38,8 +38,9 @@ func isInRunSecrets(path string) bool {
 	return strings.HasPrefix(strings.TrimPrefix(path, "/var")+"/", runSecrets+"/")
 }
 
-// addRunSecrets makes the copy's secrets appear in /run/secrets. If the app has a bind in there, that directory must be
-// able to hold its mount point, so the secrets then appear as symlinks to their files in dir.
+// addRunSecrets makes the copy's secrets appear in /run/secrets, normally as a read-only mount. If the app has a bind mount
+// of its own in there, the directory must be able to hold that mount point, so the secrets appear as symlinks to their files
+// in dir instead.
 func (p *Plan) addRunSecrets(spec workload.Spec, open, dir string) {
 	switch i := slices.IndexFunc(spec.Binds, func(b workload.Bind) bool { return isInRunSecrets(b.Path) }); {
 	case slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return isInRunSecrets(v.Path) }):
@@ -66,8 +67,9 @@ func (p *Plan) linkSecrets() error {
 	return nil
 }
 
-// cloneAppBinds clones the app's bind mounts into m. It also moves the mounts that lie inside one of them from others to
-// m. So all of m can be attached last, and the files that a start writes land in no bind.
+// cloneAppBinds clones the app's bind mounts into m. Any mount in the list others that lies inside one of them is moved to m
+// too. The caller can then attach all of m last, so that the files written while setting up the container do not end up in a
+// bind-mounted directory.
 func (m *detachedMounts) cloneAppBinds(p *Plan, others *detachedMounts) error {
 	for _, b := range p.AppBinds {
 		bind, err := program.TakeBind(b, !p.Rights.Privileged)
@@ -88,8 +90,8 @@ func (m *detachedMounts) cloneAppBinds(p *Plan, others *detachedMounts) error {
 	return nil
 }
 
-// seal applies the final flags, such as read-only, to the app's binds. It must run after all mount points in them exist.
-func (m *detachedMounts) seal() error {
+// applyFinalBindFlags applies the final flags, such as read-only, to the app's binds. It must run after all mount points in them exist.
+func (m *detachedMounts) applyFinalBindFlags() error {
 	for _, d := range *m {
 		if d.bind != nil {
 			if err := d.bind.Seal(); err != nil {
@@ -100,24 +102,24 @@ func (m *detachedMounts) seal() error {
 	return nil
 }
 
-// Sources returns the current file info of the source of each of the app's binds, or nil for a missing source. A
-// Namespace keeps showing the files that existed when it was mounted.
+// Sources returns the current file info of the source of each of the app's bind mounts, or nil for a missing source. This
+// reveals a replaced source: a Namespace keeps showing the files that existed when it was mounted.
 func (p *Plan) Sources() (files []fs.FileInfo) {
 	for _, b := range p.AppBinds {
-		info, _ := os.Stat(b.OnHost()) // the mount reports the error
+		info, _ := os.Stat(b.OnHost()) // a missing source is reported later, when it is mounted
 		files = append(files, info)
 	}
 	return files
 }
 
-// fillBinds copies the image's content into the app's empty bind directories that ask for it.
-func (h *Host) fillBinds(p *Plan) error {
+// fillEmptyBindsFromImage copies the image's content into the empty source directories of the app's bind mounts that have Fill set.
+func (h *Host) fillEmptyBindsFromImage(p *Plan) error {
 	for _, b := range p.AppBinds {
 		if _, err := os.Lstat(b.OnHost() + workload.SourceRecord); !b.Fill || err == nil {
 			continue
 		}
 		h.filling.Lock()
-		err := p.fillBind(b)
+		err := p.fillBindFromImage(b)
 		h.filling.Unlock()
 		if err != nil {
 			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
@@ -126,13 +128,13 @@ func (h *Host) fillBinds(p *Plan) error {
 	return nil
 }
 
-// fillBind gives an empty bind directory the content, owner and mode of the image's directory at the same path. If there
+// fillBindFromImage gives an empty bind directory the content, owner and mode of the image's directory at the same path. If there
 // is nothing to copy, it sets the owner only if no copy has claimed the directory yet, so that copies with different
 // users do not take it from each other.
 //
-// Other copies may have mounted the directory. So the files are copied to a staging directory in Source, which those
-// copies cannot reach, and then moved. The next start completes a move that was interrupted.
-func (p *Plan) fillBind(b workload.Bind) error {
+// Other copies may already have mounted the directory. The files are therefore first copied to a staging directory in
+// b.Source, which those copies cannot reach, and then moved in. The next start completes a move that was interrupted.
+func (p *Plan) fillBindFromImage(b workload.Bind) error {
 	dir, unowned, err := program.OpenToFill(b)
 	if err != nil {
 		return err
@@ -154,7 +156,7 @@ func (p *Plan) fillBind(b workload.Bind) error {
 	}
 
 	var content []fs.DirEntry
-	source, err := resolveIn(p.Tree, b.Path)
+	source, err := resolveDirInRoot(p.Tree, b.Path)
 	if err == nil {
 		content, err = os.ReadDir(source)
 	}
@@ -181,9 +183,9 @@ func (p *Plan) fillBind(b workload.Bind) error {
 	})
 }
 
-// withStagingDir makes the directory stage, calls do with two paths in it, for an incomplete and a complete tree, and
-// then removes it. The paths go through a descriptor, because a copy without an image may own the parent and replace
-// stage.
+// withStagingDir creates a staging directory, runs the callback, and removes the directory. The callback gets two paths in
+// it: one for a tree that is still being copied, and one for the complete tree. The paths go through /proc/self/fd, because
+// a copy without an image may own the parent directory, and could replace the staging directory.
 func withStagingDir(stage string, do func(half, whole string) error) error {
 	if err := os.Mkdir(stage, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -203,8 +205,8 @@ func withStagingDir(stage string, do func(half, whole string) error) error {
 	return errors.Join(os.RemoveAll(at+"/whole"), os.Remove(stage))
 }
 
-// hasOnlyDirectories reports whether dir contains no files, only a few directories. Those are then subdirectories and
-// mount points that were made for other copies.
+// hasOnlyDirectories reports whether dir contains no files, only a few directories. Such a directory counts as empty,
+// because those are just subdirectories and mount points that were made for other copies.
 func hasOnlyDirectories(dir string) bool {
 	const most = 64
 	seen := 0
@@ -216,7 +218,7 @@ func hasOnlyDirectories(dir string) bool {
 	}) == nil
 }
 
-// copyOwnerAndMode gives dir the owner and mode of the directory from.
+// copyOwnerAndMode gives dir the owner and mode of the directory at the given path.
 func copyOwnerAndMode(dir *os.File, from string) error {
 	info, err := os.Lstat(from)
 	if err != nil {
@@ -226,8 +228,8 @@ func copyOwnerAndMode(dir *os.File, from string) error {
 	return errors.Join(dir.Chown(int(owner.Uid), int(owner.Gid)), dir.Chmod(info.Mode()))
 }
 
-// moveInto moves the entries of the directory from, if that exists, into dir, and gives dir its owner and mode. It
-// replaces no entry, and merges directories.
+// moveInto moves the entries of a source directory into dir, and gives dir the source's owner and mode. It replaces no
+// entry, and merges subdirectories. It does nothing if the source does not exist.
 func moveInto(dir *os.File, from string) error {
 	entries, err := os.ReadDir(from)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -238,12 +240,12 @@ func moveInto(dir *os.File, from string) error {
 	}
 	for _, e := range entries {
 		err := unix.Renameat2(unix.AT_FDCWD, filepath.Join(from, e.Name()), int(dir.Fd()), e.Name(), unix.RENAME_NOREPLACE)
-		if errors.Is(err, unix.EINVAL) { // the file system lacks the flag
+		if errors.Is(err, unix.EINVAL) { // the file system does not support RENAME_NOREPLACE
 			err = unix.Renameat(unix.AT_FDCWD, filepath.Join(from, e.Name()), int(dir.Fd()), e.Name())
 		}
 		if errors.Is(err, fs.ErrExist) {
 			if err = nil; e.IsDir() {
-				if inner := openBelow(int(dir.Fd()), e.Name()); inner != nil {
+				if inner := openSubdirOnSameMount(int(dir.Fd()), e.Name()); inner != nil {
 					err = errors.Join(moveInto(inner, filepath.Join(from, e.Name())), inner.Close())
 				}
 			}

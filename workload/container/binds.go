@@ -18,10 +18,10 @@ import (
 type detachedMount struct {
 	fd    int
 	path  string
-	flags uintptr // to set when it is attached; 0: none
-	tmpfs string  // the options of a new tmpfs, which has no fd
+	flags uintptr // mount flags to apply after attaching; 0: none
+	tmpfs string  // if set, a new tmpfs is mounted with these options, and fd is unused
 
-	bind *program.Mount // set for a bind of the app, which does not use fd
+	bind *program.Mount // set for a bind mount that the app declares; fd is then unused
 }
 
 type detachedMounts []detachedMount
@@ -48,11 +48,11 @@ const deviceFlags = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NOEXEC
 // console is the path at which an interactive command sees its terminal. Other processes see /dev/null there.
 const console = "/dev/console"
 
-// cloneSystem clones the host's /sys and the devices that every copy has.
-func (m *detachedMounts) cloneSystem(p *Plan) error {
+// cloneSysAndDevices clones the host's /sys and the devices that every copy has.
+func (m *detachedMounts) cloneSysAndDevices(p *Plan) error {
 	var errs []error
 	switch {
-	case p.OwnNet: // makeSystemDirs mounts a new one
+	case p.OwnNet: // no /sys to clone: makeSystemDirs mounts a new sysfs
 	case p.Rights.Privileged:
 		errs = append(errs, m.clone(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, detachedMount{path: "/sys"}))
 	default:
@@ -114,7 +114,7 @@ func (m *detachedMounts) cloneBinds(p *Plan) error {
 		case bindExecTmpfs:
 			*m = append(*m, detachedMount{fd: -1, path: b.Path, flags: inertMountFlags &^ unix.MS_NOEXEC, tmpfs: b.Source})
 		default:
-			err = m.cloneOwnDir(own, b, p.nodevFlag())
+			err = m.cloneCopySubdir(own, b, p.nodevFlag())
 		}
 		if err != nil {
 			return err
@@ -123,9 +123,9 @@ func (m *detachedMounts) cloneBinds(p *Plan) error {
 	return nil
 }
 
-// cloneOwnDir clones the mount of a subdirectory of the copy's own directory. It goes by descriptor, because an earlier
-// version of the app may have put a symlink in its place.
-func (m *detachedMounts) cloneOwnDir(own *os.Root, b Bind, flags uintptr) error {
+// cloneCopySubdir clones the mount of a subdirectory of the copy's own directory. It opens the subdirectory through os.Root and
+// clones the descriptor, not the path, because an earlier version of the app may have put a symlink in its place.
+func (m *detachedMounts) cloneCopySubdir(own *os.Root, b Bind, flags uintptr) error {
 	dir, err := own.OpenFile(b.Source, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err

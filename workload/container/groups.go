@@ -17,21 +17,21 @@ import (
 
 const cgroupDir = "/sys/fs/cgroup"
 
-// hasGroupsV2 reports whether the host has only cgroup v2. Each start then mounts the cgroup file system itself, because
+// hasOnlyCgroupV2 reports whether the host has only cgroup v2. Each start then mounts the cgroup file system itself, because
 // drivers recreate a cgroup after a kill.
-func hasGroupsV2() bool {
+func hasOnlyCgroupV2() bool {
 	var top unix.Statfs_t
 	return unix.Statfs(cgroupDir, &top) == nil && top.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
 // cloneCgroupsV1 clones the mounts of the copy's v1 cgroups, in the hierarchies from which language runtimes read their
-// limits. These are the caller's own cgroups, except for those in procs; see Process.Groups. A new mount would cost
-// milliseconds, because the kernel then visits every v2 cgroup.
+// limits. procs lists the cgroup.procs files of the copy's cgroups (see Process.Groups); in other hierarchies the caller's
+// cgroup is used. A fresh mount instead of a clone would cost milliseconds, because the kernel then visits every v2 cgroup.
 func (m *detachedMounts) cloneCgroupsV1(p *Plan, procs []string) error {
-	if !p.OwnCgroup || hasGroupsV2() {
+	if !p.OwnCgroup || hasOnlyCgroupV2() {
 		return nil
 	}
-	own, _ := os.ReadFile("/proc/self/cgroup") // missing without control groups
+	own, _ := os.ReadFile("/proc/self/cgroup") // the file is missing on a kernel without cgroups
 	for controllers, path := range procfs.GroupLines(string(own)) {
 		names := strings.Split(controllers, ",")
 		top, err := filepath.EvalSymlinks(filepath.Join(cgroupDir, names[0]))
@@ -42,21 +42,21 @@ func (m *detachedMounts) cloneCgroupsV1(p *Plan, procs []string) error {
 		dir := filepath.Join(top, path)
 		if i := slices.IndexFunc(procs, func(file string) bool { return strings.HasPrefix(file, top+"/") }); i >= 0 {
 			dir = filepath.Dir(procs[i])
-		} else if _, err := os.Stat(dir); err != nil { // a host that is a container has its group at the top
+		} else if _, err := os.Stat(dir); err != nil { // if the host is itself a container, its cgroup is the root of the mount
 			dir = top
 		}
-		if err := m.clone(unix.AT_FDCWD, dir, 0, detachedMount{path: filepath.Join(cgroupDir, controllers), flags: p.sysFlags()}); err != nil {
+		if err := m.clone(unix.AT_FDCWD, dir, 0, detachedMount{path: filepath.Join(cgroupDir, controllers), flags: p.sysfsMountFlags()}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// attachCgroups attaches the mounts from cloneCgroupsV1 on a tmpfs, with a symlink for each controller that shares a
-// hierarchy. The tmpfs also covers a cgroup v2 mount that came with the host's /sys, because the kernel mounts no file
-// system on itself.
+// attachCgroups mounts a tmpfs on /sys/fs/cgroup and attaches the cloned v1 cgroups in it, with a symlink for each
+// controller that shares a hierarchy. With cgroup v2, the tmpfs covers the mount that came with the host's /sys, because the
+// kernel would refuse to mount cgroup2 directly on top of itself.
 func (m *detachedMounts) attachCgroups(p *Plan) error {
-	if covers := p.OwnCgroup && hasGroupsV2(); len(*m) == 0 && !covers {
+	if covers := p.OwnCgroup && hasOnlyCgroupV2(); len(*m) == 0 && !covers {
 		return nil
 	}
 	if err := mount("tmpfs", cgroupDir, "tmpfs", inertMountFlags, "mode=755"); err != nil {
@@ -74,15 +74,15 @@ func (m *detachedMounts) attachCgroups(p *Plan) error {
 	return errors.Join(append(errs, mount("", cgroupDir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inertMountFlags, ""))...)
 }
 
-// joinGroups adds the system calls that put a process into v1 cgroups, given as their cgroup.procs files. The caller
+// addJoinCgroupsV1 adds the system calls that put a process into v1 cgroups, given as their cgroup.procs files. The caller
 // closes the returned files after the start. A failure is ignored here, because program.AttachV1 tries again and reports
 // it.
-func joinGroups(s *spawn.Script, procs []string) (files []*os.File) {
+func addJoinCgroupsV1(s *spawn.Script, procs []string) (files []*os.File) {
 	if len(procs) > 0 {
 		resetPriority(s) // a cgroup of the cpu controller refuses a real-time process
 	}
 	for _, path := range procs {
-		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // moving one thread takes no global lock
+		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // use "tasks", not cgroup.procs: moving a single thread takes no global lock
 			files = append(files, f)
 			s.Add("join a control group", unix.SYS_WRITE, f.Fd(), "0", 1).Tolerate(unix.EINVAL, unix.ENODEV, unix.EACCES)
 		}

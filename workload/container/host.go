@@ -27,16 +27,16 @@ import (
 const Dir = "scratch"
 
 // Host manages the scratch directories of a driver's containers. A scratch directory holds the files that a copy writes
-// outside of its volumes. It lasts as long as the copy's generation and its reloads, within one boot.
+// outside of its volumes. It is used until the host reboots, or until the copy gets a new generation other than by a reload.
 type Host struct {
 	dir, boot     string
 	etc           string        // the host's /etc
-	hasContainers chan struct{} // signalled when a copy of an image exists
+	hasContainers chan struct{} // signalled once this host has a copy that runs an image
 	mu            sync.Mutex    // held while name files, such as resolv.conf, are updated
-	filling       sync.Mutex    // held while a bind is filled
+	filling       sync.Mutex    // held while a bind mount's directory is filled from an image
 
-	neighbours   atomic.Pointer[Neighbours] // nil: not known yet
-	namesChanged chan struct{}              // signalled when the name files may be out of date
+	neighbours   atomic.Pointer[Neighbours] // supplies the names of other apps for hosts files; nil until SetNeighbours
+	namesChanged chan struct{}              // signalled when the copies' hosts, hostname or resolv.conf may be out of date
 }
 
 // NewHost returns the Host of a data directory. It creates nothing.
@@ -49,10 +49,11 @@ func (h *Host) dirOf(id workload.CopyID) string {
 	return filepath.Join(h.dir, id.App+"."+strconv.Itoa(id.N))
 }
 
-// Written returns, for each copy of an app, the directory with the files that the copy has written outside of its
-// volumes, laid out like its root. It misses files that lie in memory, or in a full copy of the image.
+// Written returns the overlay's upper directory for each copy of an app. That holds the files that the copy has written
+// outside of its volumes. Copies whose upper layer is on a tmpfs, or that run on a full duplicate of the image, are not
+// covered.
 func (h *Host) Written(app string) []string {
-	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // an app's name has no glob characters
+	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // cannot fail: an app's name has no glob characters
 	for i, dir := range dirs {
 		dirs[i] = filepath.Join(h.dir, dir)
 	}
@@ -76,10 +77,10 @@ func (h *Host) RemoveAllBut(running []workload.Handle) error {
 			wakeup.Send(h.hasContainers)
 		}
 	}
-	return removeOthers(h.dir, keep...)
+	return removeEntriesExcept(h.dir, keep...)
 }
 
-func removeOthers(dir string, keep ...string) error {
+func removeEntriesExcept(dir string, keep ...string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -95,13 +96,13 @@ func removeOthers(dir string, keep ...string) error {
 // RemoveEarlier removes the scratch directories of a copy's earlier generations. That can take
 // seconds, so drivers call it after the first start, also if that has failed.
 func (p *Plan) RemoveEarlier() {
-	_ = removeOthers(filepath.Dir(p.Scratch), p.Scratch) // Remove later reports any files that are left
+	_ = removeEntriesExcept(filepath.Dir(p.Scratch), p.Scratch) // best effort: Host.Remove later reports any files that cannot be removed
 }
 
 // Prepare makes the directories of a copy that does not run, and fills its empty volumes from the image.
 //
-// The copy's directory belongs to root, whoever the copy runs as. The ids of an image mean other
-// users on the host, and a copy can make setuid programs.
+// The copy's directory belongs to root, whichever user the copy runs as. This keeps the host's users out: an image's user
+// IDs belong to unrelated users on the host, and a copy can create setuid programs.
 func (h *Host) Prepare(p *Plan) error {
 	wakeup.Send(h.hasContainers)
 	if p.clean {
@@ -110,7 +111,7 @@ func (h *Host) Prepare(p *Plan) error {
 		}
 	}
 
-	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.prepareNames(p))
+	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.prepareResolverFiles(p))
 	if err != nil {
 		return fmt.Errorf("make the scratch directory: %w", err)
 	}
@@ -139,13 +140,13 @@ func (h *Host) Prepare(p *Plan) error {
 		case bindState:
 			err = errors.Join(own.MkdirAll(b.Source, 0o700), own.Chown(b.Source, int(p.User.UID), int(p.User.GID)))
 		case bindVolume:
-			err = p.fillVolume(own, b)
+			err = p.fillVolumeFromImage(own, b)
 		}
 		if err != nil {
 			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
 		}
 	}
-	return h.fillBinds(p)
+	return h.fillEmptyBindsFromImage(p)
 }
 
 // chownVolumes gives the volumes to the copy's user if that user has changed. The owner of the state directory
@@ -161,7 +162,7 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 	if former == p.User.UID {
 		return nil
 	}
-	if !known { // restored volumes may lack the state directory; then only each volume's owner counts
+	if !known { // a restore may omit the state directory; then go only by each volume's own owner
 		former = p.User.UID
 	}
 
@@ -169,14 +170,14 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 		if b.Kind != bindVolume {
 			continue
 		}
-		if top, ok := program.OwnerIn(own, b.Source); ok { // an entrypoint may have become that user
+		if top, ok := program.OwnerIn(own, b.Source); ok { // also take over the files of the volume's owner, whom an entrypoint may have run as
 			if err := program.HandOver(own, b.Source, p.User.UID, p.User.GID, former, top); err != nil {
 				return err
 			}
 		}
 	}
 
-	for _, b := range p.AppBinds { // its shared volumes and single files; the files of other apps' users stay theirs
+	for _, b := range p.AppBinds { // also the app's shared volumes and single files, but not files of other apps' users
 		if b.Source != p.Own || b.ReadOnly {
 			continue
 		}
@@ -191,13 +192,13 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 	return program.HandOver(own, state, p.User.UID, p.User.GID, former)
 }
 
-// fillVolume atomically gives an empty volume the content, owner and mode of the image's directory at the same path. If
+// fillVolumeFromImage atomically gives an empty volume the content, owner and mode of the image's directory at the same path. If
 // the image has no such directory, the volume goes to the copy's user.
-func (p *Plan) fillVolume(own *os.Root, b Bind) error {
+func (p *Plan) fillVolumeFromImage(own *os.Root, b Bind) error {
 	if err := own.MkdirAll(b.Source, 0o700); err != nil {
 		return err
 	}
-	if info, err := own.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // a copy without an image could have made a link
+	if info, err := own.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // an earlier version without an image could have put a symlink here
 		return errors.Join(err, fmt.Errorf("%s is not a directory; remove it", filepath.Join(p.Own, filepath.Dir(b.Source))))
 	}
 
@@ -213,7 +214,7 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 		return err
 	}
 
-	source, err := resolveIn(p.Tree, b.Path)
+	source, err := resolveDirInRoot(p.Tree, b.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(dir.Chown(int(p.User.UID), int(p.User.GID)), dir.Chmod(0o755))
 	}
@@ -222,15 +223,15 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	}
 
 	volume := filepath.Join(p.Own, b.Source)
-	half := volume + ".half" // no volume has a dot in its name
+	half := volume + ".half" // a temporary name that cannot clash: volume names have no dots
 	if err := errors.Join(os.RemoveAll(half), copyTree(source, half, true)); err != nil {
 		return err
 	}
-	return errors.Join(unix.Rename(half, volume), program.MoveDir("", volume)) // os.Rename replaces no directory
+	return errors.Join(unix.Rename(half, volume), program.MoveDir("", volume)) // not os.Rename, which refuses to replace a directory
 }
 
-// resolveIn resolves the directory path as if root were the root directory, and returns its path on the host.
-func resolveIn(root, path string) (string, error) {
+// resolveDirInRoot resolves the directory path as if root were the root directory, and returns its path on the host.
+func resolveDirInRoot(root, path string) (string, error) {
 	top, err := os.Open(root)
 	if err != nil {
 		return "", err
@@ -311,7 +312,7 @@ func copyAttributes(from, to string, info fs.FileInfo) error {
 	const capabilities = "security.capability"
 	var caps [64]byte
 	if n, err := unix.Lgetxattr(from, capabilities, caps[:]); err == nil {
-		_ = unix.Lsetxattr(to, capabilities, caps[:n], 0) // not every file system keeps them
+		_ = unix.Lsetxattr(to, capabilities, caps[:n], 0) // best effort: not every file system can store capabilities
 	}
 	return os.Chtimes(to, info.ModTime(), info.ModTime())
 }

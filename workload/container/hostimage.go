@@ -16,19 +16,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// systemDirs are the directories of the host that a program sees in the image of WriteHostImage. /run,
-// /tmp and /var are not among them, because they have the sockets and the data of running programs.
+// systemDirs are the host's directories that a program of the host sees when it runs as a container (see WriteHostImage).
+// /run, /tmp and /var are not among them, because they have the sockets and the data of running programs.
 var systemDirs = []string{"/bin", "/etc", "/lib", "/lib32", "/lib64", "/opt", "/sbin", "/usr"}
 
-// InHostImage reports whether the image of WriteHostImage shows an absolute path of the host.
+// InHostImage reports whether an absolute path of the host is visible in a container that runs the image made by
+// WriteHostImage.
 func InHostImage(path string) bool {
 	return slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(filepath.Clean(path)+"/", dir+"/") })
 }
 
-// SocketInHostImage returns a socket of a running program that the image of WriteHostImage would show, or "".
-// A read-only mount does not prevent a connection to it.
+// SocketInHostImage returns the path of a running program's Unix socket that would be visible in the image made by
+// WriteHostImage, or "". This matters because a read-only mount does not prevent connections to a socket.
 func SocketInHostImage() string {
-	table, _ := os.ReadFile("/proc/net/unix") // without /proc no container starts
+	table, _ := os.ReadFile("/proc/net/unix") // the error does not matter: without /proc no container can start
 	for line := range strings.Lines(string(table)) {
 		if _, path, ok := strings.Cut(strings.TrimSpace(line), " /"); ok && InHostImage("/"+path) {
 			return "/" + path
@@ -37,9 +38,9 @@ func SocketInHostImage() string {
 	return ""
 }
 
-// WriteHostImage makes dir an unpacked image in which a program of the host can run as a container. The image is almost
-// empty. The returned binds add the host's programs and settings, read-only and without the directories that the
-// function hidden returns.
+// WriteHostImage writes to dir an almost empty unpacked image, in which a program of the host can run as a container. The
+// returned bind mounts add the host's programs and settings, read-only. The callback returns the directories to hide in each
+// of them.
 func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (binds []workload.Bind, err error) {
 	root := filepath.Join(dir, image.RootDir)
 	err = errors.Join(os.MkdirAll(root, 0o755), os.Chmod(root, 0o755))
@@ -59,9 +60,9 @@ func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (bin
 		}
 	}
 
-	passwd, _ := os.ReadFile("/etc/passwd") // the start names a user that is not found
+	passwd, _ := os.ReadFile("/etc/passwd") // if this fails, the start later reports that the user is not found
 	group, _ := os.ReadFile("/etc/group")
-	about, _ := json.Marshal(image.Unpacked{Accounts: image.Accounts{Passwd: string(passwd), Group: string(group)}}) // it has only strings
+	about, _ := json.Marshal(image.Unpacked{Accounts: image.Accounts{Passwd: string(passwd), Group: string(group)}}) // cannot fail: the value holds only strings
 	if err = errors.Join(err, os.WriteFile(filepath.Join(dir, image.AboutFile), about, 0o644)); err != nil {
 		return nil, fmt.Errorf("make an image of the host: %w", err)
 	}

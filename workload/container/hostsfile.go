@@ -18,9 +18,10 @@ import (
 // copy appends is never lost, and a reader never misses a line that stays.
 const (
 	lineMark = " # ganglion\n"
-	lineUnit = 48 // marked lines are padded to a multiple of it, so that most can replace each other
+	lineUnit = 48 // the agent's lines are padded to a multiple of this, so most can overwrite each other
 
-	// maxForeignBytes limits how much text that the copy has written the agent reads.
+	// maxForeignBytes is the most text, beyond the agent's own lines, that a copy's hosts file may hold for the agent to
+	// read it.
 	maxForeignBytes = 16 << 20
 )
 
@@ -30,44 +31,44 @@ type lineEdit struct {
 	text string
 }
 
-func markedSize(entry string) int {
+func paddedHostsLineSize(entry string) int {
 	return (len(entry) + len(lineMark) + lineUnit - 1) / lineUnit * lineUnit
 }
 
-func markedLine(entry string, size int) string {
+func formatManagedHostsLine(entry string, size int) string {
 	return entry + strings.Repeat(" ", size-len(entry)-len(lineMark)) + lineMark
 }
 
-// editHosts returns the edits, and the text to append, that make the agent's own lines of a hosts file equal to entries.
+// planHostsFileEdits returns the edits, and the text to append, that make the agent's own lines of a hosts file equal to entries.
 // Entries that share a name keep their order, because a resolver may take the first.
-func editHosts(file []byte, entries []string) (edits []lineEdit, tail string) {
-	lines := findMarked(file, entries)
+func planHostsFileEdits(file []byte, entries []string) (edits []lineEdit, tail string) {
+	lines := findManagedHostsLines(file, entries)
 	var added strings.Builder
-	last := map[string]int{} // by name: the end of its last line
+	last := map[string]int{} // for each host name, the offset at which the last line with that name ends
 	for _, entry := range entries {
-		names, size, floor := strings.Fields(entry)[1:], markedSize(entry), 0
+		names, size, floor := strings.Fields(entry)[1:], paddedHostsLineSize(entry), 0
 		for _, name := range names {
 			floor = max(floor, last[name])
 		}
 		at, ok := lines.wanted[entry]
 		if ok && at >= floor {
 			delete(lines.wanted, entry)
-		} else if at, ok = lines.takeFree(size, floor); ok {
-			edits = append(edits, lineEdit{at, markedLine(entry, size)})
+		} else if at, ok = lines.takeReusableLine(size, floor); ok {
+			edits = append(edits, lineEdit{at, formatManagedHostsLine(entry, size)})
 		} else {
 			at = len(file) + added.Len()
-			added.WriteString(markedLine(entry, size))
+			added.WriteString(formatManagedHostsLine(entry, size))
 		}
 		for _, name := range names {
 			last[name] = at + size
 		}
 	}
 
-	for entry, at := range lines.wanted { // these were out of order
-		lines.stale[at] = markedSize(entry)
+	for entry, at := range lines.wanted { // blank the lines that were out of order, and were written again further down
+		lines.stale[at] = paddedHostsLineSize(entry)
 	}
 	for at, size := range lines.stale {
-		edits = append(edits, lineEdit{at, markedLine("", size)})
+		edits = append(edits, lineEdit{at, formatManagedHostsLine("", size)})
 	}
 
 	if added.Len() > 0 && len(file) > 0 && file[len(file)-1] != '\n' {
@@ -76,15 +77,15 @@ func editHosts(file []byte, entries []string) (edits []lineEdit, tail string) {
 	return edits, added.String()
 }
 
-// markedLines holds the offsets of the agent's own lines in a hosts file.
-type markedLines struct {
+// managedHostsLines holds the offsets of the agent's own lines in a hosts file.
+type managedHostsLines struct {
 	wanted map[string]int // offsets of the lines that are to stay, by entry
 	free   map[int][]int  // offsets of the lines that may be overwritten, by size
-	stale  map[int]int    // by offset, the sizes of the free lines that are not blank
+	stale  map[int]int    // size, by offset, of each obsolete line that must be blanked unless it is reused
 }
 
-func findMarked(file []byte, entries []string) markedLines {
-	m := markedLines{map[string]int{}, map[int][]int{}, map[int]int{}}
+func findManagedHostsLines(file []byte, entries []string) managedHostsLines {
+	m := managedHostsLines{map[string]int{}, map[int][]int{}, map[int]int{}}
 	missing := make(map[string]bool, len(entries))
 	for _, entry := range entries {
 		missing[entry] = true
@@ -98,7 +99,7 @@ func findMarked(file []byte, entries []string) markedLines {
 			continue
 		}
 		entry := string(bytes.TrimRight(text, " "))
-		if missing[entry] && len(line) == markedSize(entry) {
+		if missing[entry] && len(line) == paddedHostsLineSize(entry) {
 			m.wanted[entry], missing[entry] = at, false
 			continue
 		}
@@ -109,9 +110,9 @@ func findMarked(file []byte, entries []string) markedLines {
 	return m
 }
 
-// takeFree reserves a reusable line of the given size that begins at floor or later, and returns its offset. It tries
+// takeReusableLine reserves a reusable line of the given size that begins at floor or later, and returns its offset. It tries
 // only the first and the last such line.
-func (m markedLines) takeFree(size, floor int) (at int, ok bool) {
+func (m managedHostsLines) takeReusableLine(size, floor int) (at int, ok bool) {
 	switch free := m.free[size]; {
 	case len(free) > 0 && free[0] >= floor:
 		at, m.free[size] = free[0], free[1:]
@@ -124,11 +125,11 @@ func (m markedLines) takeFree(size, floor int) (at int, ok bool) {
 	return at, true
 }
 
-// updateHosts updates the agent's lines in an existing hosts file to entries. It writes nothing if they are already correct.
+// updateManagedHostsLines updates the agent's lines in an existing hosts file to entries. It writes nothing if they are already correct.
 //
-// The copy sees the file as a mount, so it cannot replace it. It can take a file lease (F_SETLEASE) on it, which would
-// block an open without O_NONBLOCK.
-func updateHosts(path string, entries []string) error {
+// The file is a mount point in the copy, so the copy cannot replace it. The copy can take a file lease (F_SETLEASE) on it,
+// so the file is opened with O_NONBLOCK to keep the agent from blocking.
+func updateManagedHostsLines(path string, entries []string) error {
 	open := func(how int) (*os.File, error) { return os.OpenFile(path, how|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0) }
 	in, err := open(os.O_RDONLY)
 	if err != nil {
@@ -138,7 +139,7 @@ func updateHosts(path string, entries []string) error {
 
 	limit := int64(maxForeignBytes)
 	for _, entry := range entries {
-		limit += int64(markedSize(entry))
+		limit += int64(paddedHostsLineSize(entry))
 	}
 	if info, err := in.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > limit {
 		return errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes; restart the copy", path, limit))
@@ -148,7 +149,7 @@ func updateHosts(path string, entries []string) error {
 		return err
 	}
 
-	edits, tail := editHosts(file, entries)
+	edits, tail := planHostsFileEdits(file, entries)
 	if len(edits) == 0 && tail == "" {
 		return nil
 	}

@@ -24,7 +24,7 @@ type Init struct {
 	once  sync.Once
 }
 
-// Init returns the init of the last start, or nil if the copy has none.
+// Init returns the init process (PID 1) of the copy's last start, or nil if the copy runs without one.
 func (n *Namespace) Init() *Init {
 	if n == nil {
 		return nil
@@ -42,11 +42,11 @@ func (i *Init) End() {
 		return
 	}
 	i.once.Do(func() {
-		_ = unix.PidfdSendSignal(i.pidfd, unix.SIGKILL, nil, 0) // it may have ended
+		_ = unix.PidfdSendSignal(i.pidfd, unix.SIGKILL, nil, 0) // ignore the error: the init may have exited already
 		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(i.pidfd), Events: unix.POLLIN}}, int(endWait.Milliseconds())); n > 0 {
 			i.reap()
 		} else {
-			go i.reap() // the kernel ends it in any case
+			go i.reap() // reap it in the background; after SIGKILL it is certain to exit
 		}
 	})
 }
@@ -80,7 +80,8 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	rest := &spawn.Script{}
 	rest.Append(n.processScript)
 	addParentDeathSignal(rest, proc)
-	// Scripts read the environment of process 1. Without the agent's variables no driver takes it for the program.
+	// Give the init the program's environment, because scripts read that of PID 1. Leave out the GANGLION_* variables, so
+	// that no driver mistakes the init for the program.
 	env := slices.DeleteFunc(slices.Clone(proc.Env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_") })
 	if err := s.AddInit(rest, env); err != nil {
 		return 0, -1, fmt.Errorf("%w; allow that with the sysctl vm.memfd_noexec, or leave out run.init", err)
@@ -92,19 +93,20 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	}
 
 	init := &Init{pidfd: target}
-	if pid, pidfd, err = n.plan.join(target, n.processScript, proc); err != nil {
-		if proc.Sibling == nil { // a sibling that has failed must outlive the launcher
+	if pid, pidfd, err = n.plan.startInNamespacesOf(target, n.processScript, proc); err != nil {
+		if proc.Sibling == nil { // not under a launcher: the failed process must outlive it, and End would kill that
 			init.End()
 		}
 		return 0, -1, err
 	}
 	n.init = init
-	n.holdLatest(first)
+	n.keepMountNamespaceOpen(first)
 	return pid, pidfd, nil
 }
 
-// inPIDNamespace calls start while new children of the calling thread go into the PID namespace of the process pidfd. A
-// dedicated thread would be slower, and its end would kill a child that has a parent death signal.
+// inPIDNamespace runs the callback so that the processes it starts are created in the PID namespace of the process that
+// pidfd refers to. It uses the calling thread. A dedicated thread would be slower, and its exit would kill a child that has
+// a parent death signal.
 func inPIDNamespace(pidfd int, start func()) error {
 	own, err := os.Open("/proc/self/ns/pid")
 	if err != nil {
@@ -117,7 +119,7 @@ func inPIDNamespace(pidfd int, start func()) error {
 		return os.NewSyscallError("enter the copy's PID namespace", err)
 	}
 	start()
-	if unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) == nil { // otherwise the thread stays locked, so no other goroutine gets it
+	if unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) == nil { // if switching back fails, keep the thread locked, so no other goroutine uses it
 		runtime.UnlockOSThread()
 	}
 	return nil

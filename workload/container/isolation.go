@@ -25,12 +25,12 @@ import (
 // namespaces of its own.
 type Isolation struct {
 	OwnPID    bool              `json:"own_pid,omitempty"`
-	Init      bool              `json:"init,omitempty"` // with OwnPID: process 1 is an init, not the program
+	Init      bool              `json:"init,omitempty"` // a minimal init runs as PID 1, and the program as PID 2; requires OwnPID
 	OwnUTS    bool              `json:"own_uts,omitempty"`
 	OwnCgroup bool              `json:"own_cgroup,omitempty"`
-	Sysctls   map[string]string `json:"sysctls,omitempty"` // the hostname is among them
+	Sysctls   map[string]string `json:"sysctls,omitempty"` // sysctls to set in the copy's namespaces, including kernel.hostname
 	Seccomp   bool              `json:"seccomp,omitempty"`
-	ShmSize   int64             `json:"shm_size,omitempty"` // 0: the kernel's default
+	ShmSize   int64             `json:"shm_size,omitempty"` // size of /dev/shm in bytes; 0 means the kernel's default
 	ReadOnly  bool              `json:"read_only,omitempty"`
 }
 
@@ -38,9 +38,10 @@ const defaultShmSize = 64 << 20
 
 // isolationOf decides which namespaces and restrictions a copy gets. A copy with its own network gets the defaults of Docker.
 //
-// On the host's network, a copy that does not run as root gets an init: the program expects signals to have their
-// default actions, and must not see other containers with the same uid. A copy with a CPU or memory limit gets a cgroup
-// namespace there, unless it is privileged or shares the host's PIDs, and so may be meant to watch the host.
+// Two rules apply to a copy on the host's network. If it does not run as root, it gets an init: it needs a PID namespace, to
+// hide other containers with the same uid, but as PID 1 its program would lose the default actions of signals. If it has a
+// CPU or memory limit, it gets a cgroup namespace. That is skipped for a copy that is privileged or shares the host's PIDs,
+// which may be meant to monitor the host.
 func isolationOf(spec workload.Spec, user image.User, program string) (Isolation, error) {
 	c := spec.Container
 	docker := c.OwnNetwork()
@@ -63,14 +64,14 @@ func isolationOf(spec workload.Spec, user image.User, program string) (Isolation
 		i.Sysctls[name] = value
 	}
 
-	if c.Hostname != "" { // the agent's unit forbids sethostname(2), to protect the host's name
+	if c.Hostname != "" { // use the sysctl: the agent's unit forbids sethostname(2), to protect the host's name
 		i.Sysctls["kernel.hostname"] = c.Hostname
 	}
 	return i, nil
 }
 
-// namespaces returns the flags of the namespaces that the first process of each start makes, and
-// that the others join.
+// namespaces returns the clone flags of the copy's namespaces. The first process of each start creates them, and later
+// processes join them.
 func (i Isolation) namespaces() (flags int) {
 	if flags = unix.CLONE_NEWNS | unix.CLONE_NEWIPC; i.OwnUTS {
 		flags |= unix.CLONE_NEWUTS
@@ -87,15 +88,15 @@ func (p *Plan) namespaceScript() *spawn.Script {
 	s := &spawn.Script{}
 	s.Add("make the namespaces", unix.SYS_UNSHARE, p.namespaces())
 	s.Add("mount /dev/mqueue", unix.SYS_MOUNT, "mqueue", "/dev/mqueue", "mqueue", inertMountFlags, 0).Tolerate(unix.ENOENT, unix.ENODEV)
-	if p.OwnCgroup && hasGroupsV2() {
-		s.Add("mount "+cgroupDir, unix.SYS_MOUNT, "cgroup", cgroupDir, "cgroup2", p.sysFlags(), 0)
+	if p.OwnCgroup && hasOnlyCgroupV2() {
+		s.Add("mount "+cgroupDir, unix.SYS_MOUNT, "cgroup", cgroupDir, "cgroup2", p.sysfsMountFlags(), 0)
 	}
 	s.Add("mount /proc", unix.SYS_MOUNT, "proc", "/proc", "proc", inertMountFlags, 0)
 
 	for _, name := range slices.Sorted(maps.Keys(p.Sysctls)) {
 		value := p.Sysctls[name]
 		step := fmt.Sprintf("set the sysctl %s to %q", name, value)
-		s.Add(step, unix.SYS_CLOSE, 0) // the next file gets this number
+		s.Add(step, unix.SYS_CLOSE, 0) // free descriptor 0, so that the file opened next gets a known number
 		s.Add(step, unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/sys/"+strings.ReplaceAll(name, ".", "/"), unix.O_WRONLY)
 		s.Add(step, unix.SYS_WRITE, 0, value, len(value))
 	}
@@ -105,8 +106,8 @@ func (p *Plan) namespaceScript() *spawn.Script {
 	return s
 }
 
-// sysFlags returns the flags for /sys and the control groups.
-func (p *Plan) sysFlags() uintptr {
+// sysfsMountFlags returns the flags for /sys and the control groups.
+func (p *Plan) sysfsMountFlags() uintptr {
 	if p.Rights.Privileged {
 		return inertMountFlags
 	}

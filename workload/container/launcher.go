@@ -17,16 +17,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// launchFormat is the format of a Launch. After an upgrade, systemd restarts a copy with the new
-// binary and the old file.
+// launchFormat is the format number of the file that holds a Launch. It is needed because, after an upgrade, systemd
+// restarts a copy with the new binary and the old file.
 const launchFormat = 1
 
-// Launch is the task of a launcher, the first process of a systemd unit that starts a container or a command in one. The
-// launcher makes the new process a child of systemd and the unit's main process, and then exits.
+// Launch holds the instructions for a launcher. That is the first process of a systemd unit, and starts a container or a
+// command in one. The launcher makes the new process a child of systemd and the unit's main process, and then exits.
 type Launch struct {
 	Plan     *Plan    `json:"plan"`
 	Argv     []string `json:"argv"`
-	Env      []string `json:"env"` // all but GANGLION_START, which the unit has
+	Env      []string `json:"env"` // the environment, except for GANGLION_START, which the systemd unit supplies
 	Terminal string   `json:"terminal,omitempty"`
 	// Pid and StartTime identify the main process of the running copy whose container the command enters. If they are 0,
 	// the launcher starts the copy itself.
@@ -56,7 +56,8 @@ func (l Launch) Write(path string) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// Fault returns the error of the launch whose task is in the file path, or nil if it has not failed.
+// Fault returns the error that a failed launcher has left behind, or nil if there is none. path is the file that holds its
+// Launch.
 func Fault(path string) error {
 	var f launchError
 	if b, err := os.ReadFile(path + FaultSuffix); err != nil || json.Unmarshal(b, &f) != nil {
@@ -73,7 +74,7 @@ func RunLauncher(path string, errs io.Writer) int {
 	}
 	f := launchError{Text: err.Error()}
 	f.Errno, _ = errors.AsType[syscall.Errno](err)
-	b, _ := json.Marshal(f) // a string and a number
+	b, _ := json.Marshal(f) // cannot fail: the value holds only a string and a number
 	if os.WriteFile(path+FaultSuffix, b, 0o600) != nil {
 		fmt.Fprintln(errs, "ganglion:", err)
 	}
@@ -91,7 +92,7 @@ func launch(path string) error {
 	}
 
 	proc := Process{Argv: l.Argv, Env: append(l.Env, "GANGLION_START="+os.Getenv("GANGLION_START")), Files: [3]uintptr{0, 1, 2}, Terminal: l.Terminal}
-	if l.Pid != 0 { // nobody waits for the exec of a command, and it may end at once
+	if l.Pid != 0 { // a command in a running copy: report READY before its exec, as it may exit at once
 		proc.Sibling = func(pid int) error { return notifySystemd(fmt.Sprintf("MAINPID=%d\nREADY=1", pid)) }
 		_, _, err = l.Plan.Enter(workload.Instance{Pid: l.Pid, StartTime: l.StartTime}, proc)
 		return err

@@ -17,9 +17,9 @@ type dirListing map[string]dirListing
 // maxDepth limits the recursion into directories, and so the open descriptors.
 const maxDepth = 64
 
-// openBelow opens the subdirectory name, or returns nil. It follows no symlink and enters no mount, so it never leads
+// openSubdirOnSameMount opens the subdirectory name, or returns nil. It follows no symlink and enters no mount, so it never leads
 // into a volume.
-func openBelow(dir int, name string) *os.File {
+func openSubdirOnSameMount(dir int, name string) *os.File {
 	how := &unix.OpenHow{Flags: unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV | unix.RESOLVE_NO_SYMLINKS}
 	fd, err := unix.Openat2(dir, name, how)
 	if err != nil {
@@ -30,7 +30,7 @@ func openBelow(dir int, name string) *os.File {
 
 func readDirNames(dir *os.File) []string {
 	_, _ = dir.Seek(0, 0)
-	names, _ := dir.Readdirnames(0) // the names that could be read
+	names, _ := dir.Readdirnames(0) // on an error, go on with the names that could be read
 	return names
 }
 
@@ -38,7 +38,7 @@ func listTree(dir *os.File, depth int) dirListing {
 	l := dirListing{}
 	for _, name := range readDirNames(dir) {
 		l[name] = nil
-		if sub := openBelow(int(dir.Fd()), name); sub != nil {
+		if sub := openSubdirOnSameMount(int(dir.Fd()), name); sub != nil {
 			if depth < maxDepth {
 				l[name] = listTree(sub, depth+1)
 			}
@@ -57,7 +57,7 @@ func removeUnlisted(dir *os.File, keep dirListing, depth int) {
 			continue
 		}
 		how := 0
-		if sub := openBelow(int(dir.Fd()), name); sub != nil {
+		if sub := openSubdirOnSameMount(int(dir.Fd()), name); sub != nil {
 			if how = unix.AT_REMOVEDIR; depth < maxDepth {
 				removeUnlisted(sub, inner, depth+1)
 			}
@@ -78,7 +78,7 @@ type volatileDir struct {
 	keep dirListing
 }
 
-// runDirs are the directories for pid files, locks and sockets. The second is a symlink in most images.
+// runDirs are the directories for pid files, locks and sockets. In most images var/run is a symlink.
 var runDirs = []string{"run", "var/run"}
 
 // listRunDirs returns the content of runDirs in the image.
@@ -90,7 +90,7 @@ func (p *Plan) listRunDirs() map[string]dirListing {
 	defer tree.Close()
 	all := map[string]dirListing{}
 	for _, name := range runDirs {
-		if dir := openBelow(int(tree.Fd()), name); dir != nil {
+		if dir := openSubdirOnSameMount(int(tree.Fd()), name); dir != nil {
 			all[name] = listTree(dir, 0)
 			dir.Close()
 		}
@@ -101,9 +101,9 @@ func (p *Plan) listRunDirs() map[string]dirListing {
 // addRunDirs adds /run and /var/run to v, and removes the files in them that the image does not have. It runs inside the
 // copy's root, before a volume can cover them.
 func (v *volatileDirs) addRunDirs(inImage map[string]dirListing) {
-	_ = os.Mkdir("/run", 0o755) // most images have it
+	_ = os.Mkdir("/run", 0o755) // ignore the error: most images already have /run
 	for _, name := range runDirs {
-		if dir := openBelow(unix.AT_FDCWD, filepath.Join("/", name)); dir != nil {
+		if dir := openSubdirOnSameMount(unix.AT_FDCWD, filepath.Join("/", name)); dir != nil {
 			removeUnlisted(dir, inImage[name], 0)
 			*v = append(*v, volatileDir{dir: dir})
 		}
@@ -125,14 +125,14 @@ func (v *volatileDirs) mountTmpfs(source, path string, flags uintptr, options st
 	return err
 }
 
-// recordContent records the current content of the directories, to which reset returns them before each restart.
+// recordContent records which files the directories hold now. Before each restart, volatileDirs.reset removes all others.
 func (v volatileDirs) recordContent() {
 	for i := range v {
 		v[i].keep = listTree(v[i].dir, 0)
 	}
 }
 
-// reset removes the files of the last start.
+// reset removes the files that the copy's previous run has created in the directories.
 func (v volatileDirs) reset() {
 	for _, d := range v {
 		removeUnlisted(d.dir, d.keep, 0)

@@ -20,17 +20,17 @@ import (
 type Namespace struct {
 	plan            *Plan
 	file            *os.File
-	latest          *os.File      // see holdLatest
-	processScript   *spawn.Script // see Plan.processScript
-	namespaceScript *spawn.Script // see Plan.namespaceScript
-	init            *Init         // of the last start
+	latest          *os.File      // the last start's mount namespace, kept open to speed up restarts; see keepMountNamespaceOpen
+	processScript   *spawn.Script // system calls that set up each process: umask, limits, user and so on
+	namespaceScript *spawn.Script // system calls that create the namespaces of each start
+	init            *Init         // the init process of the last start, or nil
 
 	volatile volatileDirs
-	used     bool // a process may have written to volatile
+	used     bool // a process has been started, so the volatile directories need a reset
 }
 
-// Mount makes the mount namespace of a stopped copy, after Host.Prepare. groups must equal the Process.Groups of the
-// copy's starts.
+// Mount creates the mount namespace of a stopped copy. Call it after Host.Prepare. groups are the copy's v1 cgroups, and
+// must equal the Process.Groups of each later start.
 func (p *Plan) Mount(groups ...string) (n *Namespace, err error) {
 	n = &Namespace{plan: p, namespaceScript: p.namespaceScript()}
 	if n.processScript, err = p.processScript(); err != nil {
@@ -79,7 +79,7 @@ func (n *Namespace) build(procs []string) (err error) {
 	defer taken.close()
 	defer names.close()
 	defer groups.close()
-	if err := errors.Join(taken.cloneSystem(p), taken.cloneBinds(p), names.cloneNameFiles(p), groups.cloneCgroupsV1(p, procs), ofApp.cloneAppBinds(p, &taken)); err != nil {
+	if err := errors.Join(taken.cloneSysAndDevices(p), taken.cloneBinds(p), names.cloneResolverFiles(p), groups.cloneCgroupsV1(p, procs), ofApp.cloneAppBinds(p, &taken)); err != nil {
 		return err
 	}
 
@@ -95,15 +95,16 @@ func (n *Namespace) build(procs []string) (err error) {
 	if err := taken.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), groups.attachCgroups(p), names.attachNameFiles(), p.linkSecrets()); err != nil {
+	if err := errors.Join(p.maskSensitiveSysPaths(), groups.attachCgroups(p), names.attachResolverFiles(), p.linkSecrets()); err != nil {
 		return err
 	}
 
-	// The app's binds come last, so that the files written above land in none of them.
+	// Attach the app's bind mounts last, so that the files created by the steps above do not end up in a bind-mounted
+	// directory.
 	if err := ofApp.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(program.MakeDir(p.Dir), ofApp.seal()); err != nil {
+	if err := errors.Join(program.MakeDir(p.Dir), ofApp.applyFinalBindFlags()); err != nil {
 		return err
 	}
 
@@ -148,10 +149,11 @@ func (n *Namespace) makeSystemDirs() error {
 		return err
 	}
 	if p.OwnNet {
-		// Programs look for these. An image may have them, and a full disk must not prevent a start.
+		// Programs look for /.dockerenv and /etc/mtab. Errors are ignored: the image may already have them, and a full disk
+		// must not prevent a start.
 		_, _, _ = unix.Mknod("/.dockerenv", unix.S_IFREG|0o755, 0), os.Mkdir("/etc", 0o755), os.Symlink("/proc/mounts", "/etc/mtab")
-		// A sysfs shows the interfaces of this thread's network namespace.
-		if err := mount("sysfs", "/sys", "sysfs", p.sysFlags(), ""); err != nil {
+		// Mount a new sysfs. It shows the interfaces of this thread's network namespace, which is the copy's.
+		if err := mount("sysfs", "/sys", "sysfs", p.sysfsMountFlags(), ""); err != nil {
 			return err
 		}
 	}
@@ -170,11 +172,11 @@ func (n *Namespace) makeSystemDirs() error {
 	)
 }
 
-// hideSys covers the parts of /sys that hold secrets of the firmware, or that reveal the power use of other programs.
-func (p *Plan) hideSys() error {
+// maskSensitiveSysPaths covers the parts of /sys that hold secrets of the firmware, or that reveal the power use of other programs.
+func (p *Plan) maskSensitiveSysPaths() error {
 	dirs := []string{"/sys/firmware", "/sys/devices/virtual/powercap"}
 	if p.OwnNet {
-		heat, _ := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // the pattern is valid
+		heat, _ := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // cannot fail: the pattern is valid
 		dirs = append(dirs, heat...)
 	}
 	for _, dir := range dirs {

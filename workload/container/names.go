@@ -22,21 +22,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// nameFiles are the files of the host's /etc that a copy needs to resolve names as its host does. Programs replace them
-// by a rename, which a bind mount of one file would miss. So copies on the host's network see a directory with
-// duplicates, and have symlinks to those.
+// nameFiles are the files of the host's /etc that a copy needs to resolve names as its host does. Programs on the host
+// replace them by a rename, which a bind mount of a single file would not follow. The agent therefore keeps duplicates in a
+// directory, which copies on the host's network mount and reach through symlinks.
 var nameFiles = []string{"hostname", "hosts", "resolv.conf"}
 
 const (
-	namesDir    = ".etc"           // holds the duplicates of nameFiles, next to the scratch directories
-	namesInside = "/etc/.ganglion" // where a copy sees namesDir
+	namesDir    = ".etc"           // has duplicates of the host's resolv.conf etc.; lies beside the scratch directories
+	namesInside = "/etc/.ganglion" // the mount point of namesDir inside a container
 )
 
 // plainHosts stands in for a missing /etc/hosts.
 const plainHosts = "127.0.0.1 localhost\n::1 localhost\n"
 
-// duplicateNameFiles updates the duplicates of the host's hostname, hosts and resolv.conf. The caller holds mu.
-func (h *Host) duplicateNameFiles() error {
+// duplicateHostResolverFiles updates the duplicates of the host's hostname, hosts and resolv.conf. The caller holds mu.
+func (h *Host) duplicateHostResolverFiles() error {
 	dir := filepath.Join(h.dir, namesDir)
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (h *Host) duplicateNameFiles() error {
 		}
 		path := filepath.Join(dir, name)
 		err = replaceFile(path, text)
-		if _, old := os.Stat(path); err != nil && (old != nil || durable.Refusal(err) == "") { // a full disk must not prevent a start
+		if _, old := os.Stat(path); err != nil && (old != nil || durable.Refusal(err) == "") { // on a full disk, go on with the old duplicate rather than prevent a start
 			return fmt.Errorf("duplicate /etc/%s: %w", name, err)
 		}
 	}
@@ -67,7 +67,7 @@ func replaceFile(path string, text []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// The first and the longest delay before a failed update of the name files is retried. The delay doubles.
+// The first and the longest delay before a failed update of the copies' hosts files is retried. The delay doubles.
 const (
 	firstNamesRetry = time.Second
 	maxNamesRetry   = time.Minute
@@ -95,7 +95,7 @@ func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 		case <-retry:
 		}
 
-		err := h.updateAllNames()
+		err := h.updateAllHostsFiles()
 		if err == nil {
 			wait, retry = 0, nil
 			continue
@@ -113,7 +113,7 @@ func (h *Host) watchEtc(ctx context.Context, log *slog.Logger) {
 	var watched []string
 	err := inotify.Follow(ctx, func(w *inotify.Watcher, events []inotify.Event) error {
 		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Lost() || slices.Contains(watched, e.Name) }) {
-			watched = h.watchNames(w)
+			watched = h.watchResolverFiles(w)
 			wakeup.Send(h.namesChanged)
 		}
 		return nil
@@ -126,14 +126,14 @@ func (h *Host) watchEtc(ctx context.Context, log *slog.Logger) {
 // maxLinks limits the length of a chain of symlinks that is followed.
 const maxLinks = 8
 
-// watchNames watches /etc, and the directories that the symlinks among nameFiles lead to. It returns the base names of
+// watchResolverFiles watches /etc, and the directories that the symlinks among nameFiles lead to. It returns the base names of
 // the files whose changes matter.
-func (h *Host) watchNames(w *inotify.Watcher) (names []string) {
+func (h *Host) watchResolverFiles(w *inotify.Watcher) (names []string) {
 	for _, name := range nameFiles {
 		path := filepath.Join(h.etc, name)
 		for range maxLinks {
 			names = append(names, filepath.Base(path))
-			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // if this fails, the next start copies the file
+			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // without the watch, the file is still duplicated at the next start of a copy
 			target, err := os.Readlink(path)
 			if err != nil {
 				break

@@ -79,7 +79,7 @@ func TestNameFilesOfACopysOwn(t *testing.T) {
 
 	// An agent that adopts the copy removes nothing before it has the table.
 	h = NewHost(dir)
-	must(t, h.updateAllNames(), h.Prepare(p))
+	must(t, h.updateAllHostsFiles(), h.Prepare(p))
 	says(t, n, showHosts, fixed+"198.19.0.1 db\n192.0.2.1 mine")
 	follow(t, h)
 	h.SetNeighbours(neighbours("cache", "web", "queue"))
@@ -94,7 +94,7 @@ func TestStartDoesNotWaitForTheNamesOfAllCopies(t *testing.T) {
 	const copies = 100
 	h := NewHost(t.TempDir())
 	start := func(n int, names Names) error {
-		return h.prepareNames(&Plan{Scratch: filepath.Join(h.dir, fmt.Sprint("web.", n), "key"), Names: names})
+		return h.prepareResolverFiles(&Plan{Scratch: filepath.Join(h.dir, fmt.Sprint("web.", n), "key"), Names: names})
 	}
 	for n := range copies {
 		must(t, start(n, ownNames))
@@ -112,7 +112,7 @@ func TestStartDoesNotWaitForTheNamesOfAllCopies(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, h.updateAllNames())
+	must(t, h.updateAllHostsFiles())
 	if <-started.Done(); waited == copies || !errors.Is(context.Cause(started), context.Canceled) {
 		t.Errorf("the start waited for %d copies: %v", waited, context.Cause(started))
 	}
@@ -172,7 +172,7 @@ func TestHostsFileThatCannotBeUpdated(t *testing.T) {
 		names = append(names, "leased")
 	}
 	for _, name := range names {
-		if updateHosts(filepath.Join(dir, name), entries) == nil {
+		if updateManagedHostsLines(filepath.Join(dir, name), entries) == nil {
 			t.Errorf("%s was updated", name)
 		}
 	}
@@ -191,7 +191,7 @@ func TestEditsOfAHostsFile(t *testing.T) {
 		var own []string
 		for i := range rapid.IntRange(1, 8).Draw(t, "steps") {
 			entries := rapid.SliceOfDistinct(entry, rapid.ID).Draw(t, "entries")
-			edits, tail := editHosts(file, entries)
+			edits, tail := planHostsFileEdits(file, entries)
 			for _, e := range edits {
 				copy(file[e.at:], e.text)
 			}
@@ -205,7 +205,7 @@ func TestEditsOfAHostsFile(t *testing.T) {
 					t.Fatalf("want %q:\n%s", entries, file)
 				}
 			}
-			if edits, tail := editHosts(file, entries); len(edits) > 0 || tail != "" {
+			if edits, tail := planHostsFileEdits(file, entries); len(edits) > 0 || tail != "" {
 				t.Fatalf("a second update writes %v, %q to:\n%s", edits, tail, file)
 			}
 			own = append(own, fmt.Sprint("10.0.0.", i, " own"))
@@ -218,10 +218,10 @@ func TestHostsFileReusesItsLines(t *testing.T) {
 	path := t.TempDir() + "/hosts"
 	must(t, os.WriteFile(path, []byte("192.0.2.1 unended"), 0o600))
 	for i := range 50 {
-		must(t, updateHosts(path, []string{"198.19.0.1 db", fmt.Sprint("198.19.0.2 app", i)}))
+		must(t, updateManagedHostsLines(path, []string{"198.19.0.1 db", fmt.Sprint("198.19.0.2 app", i)}))
 	}
 	text, err := os.ReadFile(path)
-	if want := "192.0.2.1 unended\n" + markedLine("198.19.0.1 db", lineUnit) + markedLine("198.19.0.2 app49", lineUnit); string(text) != want {
+	if want := "192.0.2.1 unended\n" + formatManagedHostsLine("198.19.0.1 db", lineUnit) + formatManagedHostsLine("198.19.0.2 app49", lineUnit); string(text) != want {
 		t.Errorf("%v:\n%s", err, text)
 	}
 }

@@ -25,8 +25,8 @@ func (p *Plan) openNet() (*os.File, error) {
 	return ns, nil
 }
 
-// enterNet moves the calling thread into the copy's network namespace, if it has one. A sysfs shows the interfaces of
-// the thread that mounts it.
+// enterNet moves the calling thread into the copy's network namespace, if it has one. This must precede mounting sysfs,
+// which shows the interfaces of the thread that mounts it.
 func (p *Plan) enterNet() error {
 	if !p.OwnNet {
 		return nil
@@ -39,9 +39,9 @@ func (p *Plan) enterNet() error {
 	return os.NewSyscallError("enter the copy's network", unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET))
 }
 
-// joinNet adds the system call to s that enters the copy's network namespace, if it has one. The caller closes the
+// addEnterNetNamespace adds the system call to s that enters the copy's network namespace, if it has one. The caller closes the
 // returned file, which may be nil, after the start.
-func (p *Plan) joinNet(s *spawn.Script) (*os.File, error) {
+func (p *Plan) addEnterNetNamespace(s *spawn.Script) (*os.File, error) {
 	if !p.OwnNet {
 		return nil, nil
 	}

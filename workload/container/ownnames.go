@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	dirNames  = "names"      // in a scratch directory: the name files that the copy does not share
-	fileAbout = "about.json" // in dirNames: the copy's Names, for an agent that adopts it
+	dirNames  = "names"      // scratch subdirectory with the copy's own hosts, hostname and resolv.conf
+	fileAbout = "about.json" // file in dirNames with the copy's Names settings, for an agent that adopts the copy
 
 	// hostsInside is where a copy on the host's network sees its own hosts file. /etc/hosts is a symlink to it, which
 	// the copy may replace.
@@ -36,17 +36,17 @@ const (
 type Names struct {
 	App      string     `json:"app"`                // the app that owns the copy's network
 	Own      bool       `json:"own,omitempty"`      // the copy does not use the host's network
-	Addr     netip.Addr `json:"addr,omitzero"`      // not valid without a network
-	Hostname string     `json:"hostname,omitempty"` // empty: the host's
+	Addr     netip.Addr `json:"addr,omitzero"`      // the copy's IP address; zero if it has none of its own
+	Hostname string     `json:"hostname,omitempty"` // the copy's hostname; empty means that of the host
 	ReadOnly bool       `json:"read_only,omitempty"`
 
-	Extra map[string]string `json:"extra,omitempty"` // as intent.Run.ExtraHosts
-	// Client is set for a one-off copy with its own network. The names of its app then resolve to the app's copies, not
-	// to itself.
+	Extra map[string]string `json:"extra,omitempty"` // additional entries for the hosts file; see intent.Run.ExtraHosts
+	// Client is set for a one-off command with its own network. The names of its app then resolve to the app's regular
+	// copies, not to the command's own address.
 	Client bool `json:"client,omitempty"`
 }
 
-func namesOf(spec workload.Spec) Names {
+func resolverSettingsOf(spec workload.Spec) Names {
 	c := spec.Container
 	return Names{
 		Client: spec.ID.IsOneOff() && c.NetOf.ID.App == "",
@@ -54,12 +54,12 @@ func namesOf(spec workload.Spec) Names {
 	}
 }
 
-// Neighbours returns the names that the copies of an app with a network of its own find in their
-// hosts file. The zero Addr stands for the copy's own address. It must be safe for concurrent use.
+// Neighbours returns the names and addresses to put into the hosts files of an app whose copies have their own network. The
+// zero Addr stands for the copy's own address. It must be safe for concurrent use.
 type Neighbours = func(app string, client bool) map[string]netip.Addr
 
-// SetNeighbours sets the names for later starts, and makes FollowNames update the running copies.
-// It never blocks.
+// SetNeighbours sets the function that supplies the names for containers' hosts files. It applies to later starts, and makes
+// FollowNames update the running copies. It never blocks.
 func (h *Host) SetNeighbours(of Neighbours) {
 	h.neighbours.Store(&of)
 	wakeup.Send(h.namesChanged)
@@ -71,8 +71,8 @@ var ownEntries = []string{
 	"fe00:: ip6-localnet", "ff00:: ip6-mcastprefix", "ff02::1 ip6-allnodes", "ff02::2 ip6-allrouters",
 }
 
-// entries returns the lines of the copy's hosts file, given those of the host's. The copy's hostname takes precedence
-// over an app of the same name, because a program cannot bind a service address.
+// entries returns the lines of the copy's hosts file, given the lines of the host's. The copy's hostname takes precedence
+// over an app of the same name: a program may listen on its hostname, and could not bind the app's service address.
 func (n Names) entries(ofHost []string, of *Neighbours) []string {
 	var self, aliases []string
 	if n.Hostname != "" {
@@ -110,7 +110,7 @@ func (n Names) entries(ofHost []string, of *Neighbours) []string {
 func (n Names) extraEntries() (entries []string, names map[string]bool) {
 	gateway := netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	if n.Addr.IsValid() {
-		gateway = netip.PrefixFrom(n.Addr, 24).Masked().Addr().Next() // the first address of the host's block
+		gateway = netip.PrefixFrom(n.Addr, 24).Masked().Addr().Next() // the gateway has the first address of the host's /24
 	}
 	names = map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(n.Extra)) {
@@ -148,37 +148,37 @@ func ownResolvConf(ofHost []byte) string {
 	return text
 }
 
-// prepareNames makes a copy's own hosts, hostname and resolv.conf files. If an earlier start has made them, it only
+// prepareResolverFiles makes a copy's own hosts, hostname and resolv.conf files. If an earlier start has made them, it only
 // updates the hosts file.
-func (h *Host) prepareNames(p *Plan) error {
+func (h *Host) prepareResolverFiles(p *Plan) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.duplicateNameFiles(); err != nil {
+	if err := h.duplicateHostResolverFiles(); err != nil {
 		return err
 	}
 
 	dir := filepath.Join(p.Scratch, dirNames)
 	if _, err := os.Lstat(dir); err != nil {
-		if err = h.createNames(dir, p.Names); err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.Refusal(err) == "") {
+		if err = h.createResolverFiles(dir, p.Names); err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.Refusal(err) == "") {
 			return fmt.Errorf("make the name files: %w", err)
 		}
-		return nil // on a full disk, a copy on the host's network gets the shared files
+		return nil // on a full disk, a copy on the host's network uses the duplicates of the host's files
 	}
 
-	about, _ := json.Marshal(p.Names) // strings and an address
+	about, _ := json.Marshal(p.Names) // cannot fail: Names holds only plain values and an IP address
 	if err := replaceFile(filepath.Join(dir, fileAbout), about); err != nil {
 		return fmt.Errorf("make the name files: %w", err)
 	}
-	if h.updateNames(dir, p.Names) != nil {
+	if h.updateHostsFile(dir, p.Names) != nil {
 		wakeup.Send(h.namesChanged) // FollowNames retries, and logs the error
 	}
 	return nil
 }
 
-// createNames atomically makes the directory dir with a copy's own hosts, hostname and resolv.conf files.
-func (h *Host) createNames(dir string, n Names) error {
-	about, _ := json.Marshal(n) // strings and an address
-	_, hosts := editHosts(nil, n.entries(h.hostEntries(n), h.neighbours.Load()))
+// createResolverFiles atomically makes the directory dir with a copy's own hosts, hostname and resolv.conf files.
+func (h *Host) createResolverFiles(dir string, n Names) error {
+	about, _ := json.Marshal(n) // cannot fail: Names holds only plain values and an IP address
+	_, hosts := planHostsFileEdits(nil, n.entries(h.inheritedHostsEntries(n), h.neighbours.Load()))
 	files := map[string]string{fileAbout: string(about), "hosts": hosts}
 	if n.Own {
 		ofHost, _ := os.ReadFile(filepath.Join(h.etc, "resolv.conf"))
@@ -200,8 +200,8 @@ func (h *Host) createNames(dir string, n Names) error {
 	return os.Rename(half, dir)
 }
 
-// hostEntries returns the lines of the host's /etc/hosts that a copy gets. A copy with its own network gets none.
-func (h *Host) hostEntries(n Names) []string {
+// inheritedHostsEntries returns the lines of the host's /etc/hosts that a copy gets. A copy with its own network gets none.
+func (h *Host) inheritedHostsEntries(n Names) []string {
 	if n.Own {
 		return nil
 	}
@@ -209,32 +209,32 @@ func (h *Host) hostEntries(n Names) []string {
 	return hostsEntries(text)
 }
 
-// updateNames updates the hosts file in dir. An adopted copy keeps its names until the agent knows
-// the current ones.
-func (h *Host) updateNames(dir string, n Names) error {
+// updateHostsFile updates the hosts file in dir. For a copy with its own address it does nothing until SetNeighbours has been
+// called, so that an adopted copy does not lose its entries.
+func (h *Host) updateHostsFile(dir string, n Names) error {
 	of := h.neighbours.Load()
 	if n.Addr.IsValid() && of == nil {
 		return nil
 	}
-	return updateHosts(filepath.Join(dir, "hosts"), n.entries(h.hostEntries(n), of))
+	return updateManagedHostsLines(filepath.Join(dir, "hosts"), n.entries(h.inheritedHostsEntries(n), of))
 }
 
-// updateAllNames updates the hosts files of all copies, and returns the first error. It takes mu
+// updateAllHostsFiles updates the hosts files of all copies, and returns the first error. It takes mu
 // for one copy at a time, so that a start does not wait for all.
-func (h *Host) updateAllNames() (first error) {
+func (h *Host) updateAllHostsFiles() (first error) {
 	h.mu.Lock()
-	_ = h.duplicateNameFiles() // the next start reports an error
+	_ = h.duplicateHostResolverFiles() // an error is reported by the next start of a copy
 	h.mu.Unlock()
 	found, _ := fs.Glob(os.DirFS(h.dir), "*/*/"+dirNames+"/"+fileAbout)
 	for _, path := range found {
-		if err := h.updateStoredNames(filepath.Join(h.dir, filepath.Dir(path))); !errors.Is(err, fs.ErrNotExist) { // the copy was removed meanwhile
+		if err := h.updateHostsFromSavedConfig(filepath.Join(h.dir, filepath.Dir(path))); !errors.Is(err, fs.ErrNotExist) { // ignore a copy that has been removed meanwhile
 			first = cmp.Or(first, err)
 		}
 	}
 	return first
 }
 
-func (h *Host) updateStoredNames(dir string) error {
+func (h *Host) updateHostsFromSavedConfig(dir string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	about, err := os.ReadFile(filepath.Join(dir, fileAbout))
@@ -245,12 +245,12 @@ func (h *Host) updateStoredNames(dir string) error {
 	if err := json.Unmarshal(about, &n); err != nil {
 		return err
 	}
-	return h.updateNames(dir, n)
+	return h.updateHostsFile(dir, n)
 }
 
-// cloneNameFiles clones mounts for the copy's own hosts, hostname and resolv.conf files. A copy of an earlier release
-// has none.
-func (m *detachedMounts) cloneNameFiles(p *Plan) error {
+// cloneResolverFiles clones mounts for the copy's own hosts, hostname and resolv.conf files. A copy that an earlier release has
+// prepared has no such files.
+func (m *detachedMounts) cloneResolverFiles(p *Plan) error {
 	for _, name := range nameFiles {
 		d := detachedMount{path: filepath.Join("/etc", name), flags: inertMountFlags}
 		if name == "hosts" && !p.Names.Own {
@@ -267,13 +267,13 @@ func (m *detachedMounts) cloneNameFiles(p *Plan) error {
 	return nil
 }
 
-// attachNameFiles attaches the mounts from cloneNameFiles, and makes the other name files symlinks to the shared
-// duplicates. It runs inside the copy's root.
-func (m *detachedMounts) attachNameFiles() error {
+// attachResolverFiles mounts the copy's own hosts, hostname and resolv.conf files. Each that it lacks becomes a symlink to the
+// shared duplicate of the host's file. It runs inside the copy's root.
+func (m *detachedMounts) attachResolverFiles() error {
 	taken := map[string]bool{}
 	for _, d := range *m {
 		taken[d.path] = true
-		if info, err := os.Lstat(d.path); err == nil && !info.Mode().IsRegular() { // a mount would follow a link
+		if info, err := os.Lstat(d.path); err == nil && !info.Mode().IsRegular() { // remove anything but a regular file, because the mount would follow a symlink
 			if err := os.RemoveAll(d.path); err != nil {
 				return err
 			}

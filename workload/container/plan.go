@@ -21,15 +21,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
-// Plan describes how to run one copy of an image, with all names and paths resolved. Keepers and launchers get it as JSON.
+// Plan describes how to run one copy of an image, with all names and paths resolved. It is passed as JSON to the helper
+// processes that start containers (keepers and launchers).
 type Plan struct {
-	Tree    string `json:"tree"`    // the image's file system
+	Tree    string `json:"tree"`    // directory with the image's unpacked root file system
 	Scratch string `json:"scratch"` // holds what the copy writes outside of its volumes
 	Own     string `json:"own"`     // the copy's directory
-	Binds   []Bind `json:"binds"`   // in the order of mounting
+	Binds   []Bind `json:"binds"`   // mounts of volumes, devices, tmpfs and the like, in the order of mounting
 
-	AppBinds    []workload.Bind `json:"app_binds,omitempty"`    // Spec.Binds
-	SecretLinks []string        `json:"secret_links,omitempty"` // the files that get a link in runSecrets
+	AppBinds    []workload.Bind `json:"app_binds,omitempty"`    // the bind mounts that the app declares (workload.Spec.Binds)
+	SecretLinks []string        `json:"secret_links,omitempty"` // the secret files that get a symlink in /run/secrets
 
 	Argv     []string          `json:"argv"`
 	Dir      string            `json:"dir"`
@@ -40,19 +41,19 @@ type Plan struct {
 	Ulimits  map[string]string `json:"ulimits,omitempty"`
 
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
-	Net    string `json:"net,omitempty"`     // the path at which its network namespace is mounted
+	Net    string `json:"net,omitempty"`     // the path at which the copy's network namespace is mounted
 
-	OneOff bool `json:"one_off,omitempty"` // Own belongs to another copy, which may be running
+	OneOff bool `json:"one_off,omitempty"` // a one-off command: the directory Own belongs to a copy that may be running
 
 	Isolation
 
-	clean bool              // see workload.Container.Clean
+	clean bool              // delete the scratch directory before the start (workload.Container.Clean)
 	env   map[string]string // the image's variables, overridden by the app's
 }
 
 // Bind is a file or directory of the host that a copy sees.
 type Bind struct {
-	Source string `json:"source"` // relative: in the copy's directory; for a tmpfs, its options
+	Source string `json:"source"` // host path, absolute or relative to the copy's directory; for a tmpfs, its options
 	Path   string `json:"path"`
 	Kind   string `json:"kind"`
 }
@@ -61,8 +62,8 @@ type Bind struct {
 const (
 	bindState  = "state"
 	bindVolume = "volume"
-	bindHost   = "host"   // read-only
-	bindDevice = "device" // its owner and mode cannot be changed
+	bindHost   = "host"   // a path of the host, mounted read-only
+	bindDevice = "device" // a device of the host; the copy cannot change its owner or mode
 
 	bindTmpfs     = "tmpfs"
 	bindExecTmpfs = "tmpfs-exec"
@@ -77,8 +78,8 @@ const imageUmask = "0022"
 // Places are the directories of a copy on its host.
 type Places struct {
 	Own     string // the copy's own directory
-	State   string // STATE_DIR, in Own
-	Secrets string // empty: none
+	State   string // the copy's STATE_DIR, a subdirectory of its own directory
+	Secrets string // directory with the copy's secret files; empty if it has none
 }
 
 // NewPlan returns the plan of a spec with a Container. It changes nothing on the host.
@@ -136,7 +137,7 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	}
 
 	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at), p.addAppBinds(spec))
-	if p.Names = namesOf(spec); !p.Names.Own || p.Names.Hostname == "" {
+	if p.Names = resolverSettingsOf(spec); !p.Names.Own || p.Names.Hostname == "" {
 		p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
 	}
 	return p, err
@@ -163,7 +164,7 @@ func Owner(spec workload.Spec) (uid, gid int, err error) {
 	return int(user.UID), int(user.GID), nil
 }
 
-// WithEnv returns spec with the variables of the image.
+// WithEnv returns spec with the image's environment variables added to the app's.
 func (p *Plan) WithEnv(spec workload.Spec) workload.Spec {
 	spec.Env = p.env
 	return spec
@@ -196,7 +197,7 @@ func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 	if p.OwnNet {
 		open := secretfiles.OpenDir(at.Secrets)
 		p.addRunSecrets(spec, open, at.Secrets)
-		if p.User.UID == 0 { // only root can become another user
+		if p.User.UID == 0 { // a copy that runs as root may switch users, so mount the variant that all can read
 			source = open
 		}
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// defaultCaps is Docker's default set.
+// defaultCaps is Docker's default set of capabilities, as a bit mask.
 const defaultCaps = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER | 1<<unix.CAP_FSETID | 1<<unix.CAP_KILL |
 	1<<unix.CAP_SETGID | 1<<unix.CAP_SETUID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_NET_BIND_SERVICE | 1<<unix.CAP_NET_RAW |
 	1<<unix.CAP_SYS_CHROOT | 1<<unix.CAP_MKNOD | 1<<unix.CAP_AUDIT_WRITE | 1<<unix.CAP_SETFCAP
@@ -84,11 +84,11 @@ func Available() error {
 	return nil
 }
 
-// dropRights returns the system calls that give a child of this process the copy's user, capabilities and seccomp filter.
+// dropPrivilegesScript returns the system calls that give a child of this process the copy's user, capabilities and seccomp filter.
 //
-// The child keeps its permitted capabilities until the exec, which computes them anew. Until then it shares this
-// process's memory, and those capabilities keep the copy's processes from reading that memory.
-func (p *Plan) dropRights() (*spawn.Script, error) {
+// The child keeps its permitted capabilities until the exec, which recomputes them. Until then it shares this process's
+// memory. Because it has more capabilities than the copy's other processes, the kernel does not let them read that memory.
+func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
 	own, bounding, ambient := ownCaps(), defaultCaps&^p.Rights.Dropped|p.Rights.Declared, p.Rights.Declared
 	if p.Rights.Privileged {
 		bounding = own
@@ -102,7 +102,7 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 	}
 
 	s := &spawn.Script{}
-	for n := range unix.CAP_LAST_CAP + 8 { // later kernels may have more
+	for n := range unix.CAP_LAST_CAP + 8 { // newer kernels may have capabilities beyond CAP_LAST_CAP
 		if p.Rights.Declared&^own&(1<<n) != 0 {
 			return nil, fmt.Errorf("give the capability %s: the agent does not have it; use the systemd driver, or remove it from run.capabilities", intent.CapabilityName(n))
 		}
@@ -111,7 +111,7 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 		}
 	}
 
-	if p.Seccomp { // needs CAP_SYS_ADMIN, because no_new_privs would break setuid programs
+	if p.Seccomp { // load it now, with CAP_SYS_ADMIN; using no_new_privs would break setuid programs
 		filter, err := seccompFilterFor(bounding)
 		if err != nil {
 			return nil, err
@@ -141,7 +141,8 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 	return s, nil
 }
 
-// seccompFilters caches a *unix.SockFprog for each bounding set, because each check needs one.
+// seccompFilters caches the compiled filter (*unix.SockFprog) for each capability bounding set, because every run of an exec
+// health check needs one.
 var seccompFilters sync.Map
 
 func seccompFilterFor(bounding uint64) (*unix.SockFprog, error) {

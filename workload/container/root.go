@@ -17,13 +17,13 @@ const (
 	dirMerged = "root"   // the mount point of the copy's root
 	dirUpper  = "upper"  // the overlay's upper layer
 	dirWork   = "work"   // the overlay's work directory
-	dirMemory = "memory" // the mount point of a tmpfs that holds those two instead
+	dirMemory = "memory" // mount point of a tmpfs for the upper and work directories, if the disk is unsuitable
 	dirCopy   = "copy"   // a full copy of the image, used as the root if no overlay works
 )
 
-// tunedOptions are mount options that make an overlay cheap. With volatile it never flushes: a scratch directory lasts
-// only one boot, and the end of a copy would otherwise flush the whole disk. With metacopy a chown does not copy the
-// content.
+// tunedOptions are mount options that make an overlay cheap. With "volatile" it never syncs: a scratch directory lasts only
+// one boot, and the end of a copy would otherwise flush the whole disk. With "metacopy", a chown does not copy a file's
+// content to the upper layer.
 const tunedOptions = ",index=off,volatile,metacopy=on"
 
 // enterRoot mounts the copy's root file system, and makes it the root of the calling thread.
@@ -49,7 +49,7 @@ func (p *Plan) enterRoot() error {
 // root is a full duplicate of the image.
 func (p *Plan) mountRoot(root string) error {
 	if _, err := os.Lstat(filepath.Join(p.Scratch, dirCopy)); err == nil {
-		return p.mountCopy(root)
+		return p.mountRootWithoutOverlay(root)
 	}
 	if err := p.mountOverlay(p.Scratch, root); !overlayRefused(err) {
 		return err
@@ -62,7 +62,7 @@ func (p *Plan) mountRoot(root string) error {
 	if err := p.mountOverlay(memory, root); !overlayRefused(err) {
 		return err
 	}
-	return p.mountCopy(root)
+	return p.mountRootWithoutOverlay(root)
 }
 
 func overlayRefused(err error) bool {
@@ -83,7 +83,8 @@ func (p *Plan) mountOverlay(dir, root string) error {
 		return err
 	}
 
-	// A volatile overlay leaves a mark that refuses the next mount.
+	// Remove the marker that an earlier "volatile" mount has left in the work directory. The kernel would otherwise refuse
+	// to mount the overlay again.
 	if err := errors.Join(os.RemoveAll(filepath.Join(work, "work")), os.MkdirAll(work, 0o700)); err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func (p *Plan) mountOverlay(dir, root string) error {
 	return mount("overlay", root, "overlay", p.nodevFlag(), options)
 }
 
-func (p *Plan) mountCopy(root string) error {
+func (p *Plan) mountRootWithoutOverlay(root string) error {
 	whole := filepath.Join(p.Scratch, dirCopy)
 	if _, err := os.Lstat(whole); err != nil {
 		half := whole + ".half"

@@ -24,12 +24,12 @@ import (
 type Process struct {
 	Argv   []string
 	Env    []string
-	Files  [3]uintptr // its standard streams; each descriptor is above 2, or already has the right number
-	Cgroup *os.File   // the directory of the v2 group that it starts in; nil: the caller's
-	Groups []string   // the cgroup.procs files of the v1 groups that it starts in
+	Files  [3]uintptr // stdin, stdout and stderr; each descriptor is above 2, or already has its final number
+	Cgroup *os.File   // directory of the v2 cgroup to start the process in; nil means the caller's
+	Groups []string   // the cgroup.procs files of the v1 cgroups to start the process in
 	// Terminal is the path of the terminal behind the streams, or empty.
 	Terminal string
-	// Tied kills the process when the calling thread, which must be locked, ends.
+	// Tied makes the kernel kill the process when the calling thread exits. The caller must be locked to its OS thread.
 	Tied bool
 	// Sibling, if set, makes the process a child of the caller's parent; see spawn.Script.StartSibling. No pid and no
 	// pidfd are returned then.
@@ -39,7 +39,7 @@ type Process struct {
 // Start starts the first process of a copy, and returns after its exec.
 func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 	s := &spawn.Script{}
-	network, err := n.plan.joinNet(s)
+	network, err := n.plan.addEnterNetNamespace(s)
 	if err != nil {
 		return 0, -1, err
 	}
@@ -62,27 +62,27 @@ func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 		proc.Files[0] = uintptr(stdin)
 	}
 
-	defer closeAll(joinGroups(s, proc.Groups))
+	defer closeAll(addJoinCgroupsV1(s, proc.Groups))
 	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
 	s.Append(n.namespaceScript)
 	if n.plan.Init {
 		return n.startWithInit(s, proc)
 	}
 	if pid, pidfd, err = n.plan.start(s, n.processScript, proc, n.plan.OwnPID); pid != 0 {
-		n.holdLatest(pid)
+		n.keepMountNamespaceOpen(pid)
 	}
 	return pid, pidfd, err
 }
 
-// holdLatest keeps the mount namespace of the process pid open until the next start. The kernel would otherwise unmount
-// it before it reports the exit, which makes a restart a quarter slower.
-func (n *Namespace) holdLatest(pid int) {
+// keepMountNamespaceOpen keeps the mount namespace of the given process open until the next start. Otherwise the kernel would tear the
+// namespace down before it reports the process's exit, which makes a restart 25 % slower.
+func (n *Namespace) keepMountNamespaceOpen(pid int) {
 	earlier := n.latest
-	n.latest, _ = os.Open("/proc/" + strconv.Itoa(pid) + "/ns/mnt") // fails if it has ended
+	n.latest, _ = os.Open("/proc/" + strconv.Itoa(pid) + "/ns/mnt") // fails, harmlessly, if the process has already exited
 	earlier.Close()
 }
 
-// ErrNotRunning is returned for a command beside a copy that does not run.
+// ErrNotRunning is returned when a command is to run in the container of a copy that is not running.
 var ErrNotRunning = fmt.Errorf("the copy does not run: %w", unix.ESRCH)
 
 // Enter starts a command in the namespaces of a copy's first process, and returns after its exec.
@@ -100,28 +100,28 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 		return 0, -1, ErrNotRunning
 	}
 	p.chownPipes(proc)
-	return p.join(target, rest, proc)
+	return p.startInNamespacesOf(target, rest, proc)
 }
 
 // chownPipes gives the pipes among a process's standard streams to the copy's user, who can then open /dev/stdout.
 func (p *Plan) chownPipes(proc Process) {
 	for _, stream := range proc.Files {
 		if st := new(unix.Stat_t); unix.Fstat(int(stream), st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
-			_ = unix.Fchown(int(stream), int(p.User.UID), -1) // the descriptor works without it
+			_ = unix.Fchown(int(stream), int(p.User.UID), -1) // best effort: the inherited descriptor works even if this fails
 		}
 	}
 }
 
-// join starts a process in the namespaces of the process with the pidfd target.
-func (p *Plan) join(target int, rest *spawn.Script, proc Process) (pid, pidfd int, err error) {
+// startInNamespacesOf starts a process in the namespaces of another process, which is given by its pidfd.
+func (p *Plan) startInNamespacesOf(target int, rest *spawn.Script, proc Process) (pid, pidfd int, err error) {
 	s := &spawn.Script{}
-	defer closeAll(joinGroups(s, proc.Groups))
+	defer closeAll(addJoinCgroupsV1(s, proc.Groups))
 	if p.OwnNet {
 		s.Add("enter the copy's network", unix.SYS_SETNS, target, unix.CLONE_NEWNET)
 	}
 	s.Add("enter the copy", unix.SYS_SETNS, target, p.namespaces())
 
-	if proc.Terminal != "" && !p.Rights.Privileged { // the copy has terminals of its own, and would find no name for this one
+	if proc.Terminal != "" && !p.Rights.Privileged { // the host's terminal has no path in the copy's /dev/pts, so mount it at /dev/console
 		terminal, err := unix.OpenTree(unix.AT_FDCWD, proc.Terminal, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
 			return 0, -1, fmt.Errorf("bind the terminal %s: %w", proc.Terminal, err)
@@ -137,11 +137,11 @@ func (p *Plan) join(target int, rest *spawn.Script, proc Process) (pid, pidfd in
 	return pid, pidfd, err
 }
 
-// start starts a process from the script s, which enters the copy's file system. It first appends the standard streams,
-// the calls in rest, and the exec.
+// start completes the script s, which so far enters the copy's file system, and starts a process with it. It appends the
+// setup of the standard streams, the system calls of the second script, and the exec.
 func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
 	addStreams(s, proc.Files)
-	if proc.Sibling == nil { // an image could name a directory of the agent as /proc/self/fd/N; a launcher holds none
+	if proc.Sibling == nil { // an image could reach the agent's directories by /proc/self/fd/N; a launcher has none
 		s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, math.MaxInt32, 0)
 	}
 	if proc.Terminal != "" {
@@ -173,8 +173,8 @@ func addStreams(s *spawn.Script, files [3]uintptr) {
 	}
 }
 
-// addParentDeathSignal adds the call that kills a Tied process when its parent thread ends. It must follow the change of
-// user, which clears that setting.
+// addParentDeathSignal adds, if proc.Tied is set, the call that has the process killed when its parent thread exits. It must
+// follow the change of user, which clears that setting.
 func addParentDeathSignal(s *spawn.Script, proc Process) {
 	if proc.Tied {
 		s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL)
@@ -205,17 +205,17 @@ func (p *Plan) processScript() (*spawn.Script, error) {
 	if err := addUlimits(s, p.Ulimits); err != nil {
 		return nil, err
 	}
-	if p.Settings.NoCore { // refused only if the limit is lower already
+	if p.Settings.NoCore { // EPERM is tolerated: it only means that the limit is already lower
 		limit := &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}
 		s.Add("forbid core dumps", unix.SYS_PRLIMIT64, 0, unix.RLIMIT_CORE, limit, 0).Tolerate(unix.EPERM)
 	}
 
-	drop, err := p.dropRights()
+	drop, err := p.dropPrivilegesScript()
 	if err != nil {
 		return nil, err
 	}
 	s.Append(drop)
-	s.Add("enter the working directory "+p.Dir, unix.SYS_CHDIR, p.Dir) // without the rights to follow /proc/1/root
+	s.Add("enter the working directory "+p.Dir, unix.SYS_CHDIR, p.Dir) // after dropping privileges, so that the path cannot escape through /proc/1/root
 	return s, nil
 }
 

@@ -49,5 +49,5 @@ func maxOpenFiles() uint64 {
 	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
 		return n
 	}
-	return 1 << 20 // its default
+	return 1 << 20 // the kernel's default for fs.nr_open
 }

@@ -26,8 +26,8 @@ var syscallTable string
 // convention is a calling convention for system calls. There are two per architecture, because a 64-bit kernel also runs
 // 32-bit programs.
 type convention struct {
-	audit  uint32 // its AUDIT_ARCH value in struct seccomp_data
-	column int    // its column in syscallTable
+	audit  uint32 // AUDIT_ARCH value that identifies the convention in struct seccomp_data
+	column int    // column of syscallTable that has the convention's system call numbers
 }
 
 func conventions(arch string) []convention {
@@ -54,8 +54,8 @@ func (c convention) callNumbers() map[string]uint32 {
 // The offsets in struct seccomp_data.
 const offsetNumber, offsetArch, offsetArgs = 0, 4, 16
 
-// Filter returns Docker's default seccomp filter for the GOARCH arch, and for a process that may have the capabilities
-// caps. Their names have the form CAP_SYS_ADMIN.
+// Filter returns Docker's default seccomp filter for a process. arch is a GOARCH value, and caps names the capabilities that
+// the process may have, such as CAP_SYS_ADMIN.
 func Filter(arch string, caps []string) ([]unix.SockFilter, error) {
 	code, err := compile(arch, caps)
 	var raw []bpf.RawInstruction
@@ -79,7 +79,7 @@ func compile(arch string, caps []string) ([]bpf.Instruction, error) {
 	rules := slices.DeleteFunc(profiles.DefaultProfile().Syscalls, func(r *profiles.Syscall) bool { return !ruleApplies(r, arch, caps) })
 	code := []bpf.Instruction{bpf.LoadAbsolute{Off: offsetArch, Size: 4}}
 	for _, c := range conventions(arch) {
-		spans, err := callRangesOf(rules, c.callNumbers())
+		spans, err := compileSyscallRanges(rules, c.callNumbers())
 		if err != nil {
 			return nil, err
 		}
@@ -104,18 +104,18 @@ func failWith(errno unix.Errno) bpf.Instruction {
 	return bpf.RetConstant{Val: unix.SECCOMP_RET_ERRNO | uint32(errno)}
 }
 
-// callRange is the filter code for the system call numbers from its own up to that of the next range.
+// callRange is the BPF code for a range of consecutive system call numbers. A range ends where the next range begins.
 type callRange struct {
 	from uint32
 	code []bpf.Instruction
 }
 
-// privateCalls is the first number of the calls that 32-bit ARM has outside of its table.
+// privateCalls is the lowest number of the private system calls of 32-bit ARM, which lie outside its regular table.
 const privateCalls = 0xf0000
 
-// callRangesOf returns the filter code for all system call numbers, in ascending ranges. Calls that are newer than the
+// compileSyscallRanges returns the filter code for all system call numbers, in ascending ranges. Calls that are newer than the
 // profile fail with ENOSYS, because only then does a C library try an older one. Calls of the x32 ABI fail the same way.
-func callRangesOf(rules []*profiles.Syscall, calls map[string]uint32) (spans []callRange, err error) {
+func compileSyscallRanges(rules []*profiles.Syscall, calls map[string]uint32) (spans []callRange, err error) {
 	tests, verdicts, last := map[uint32][]bpf.Instruction{}, map[uint32]bpf.Instruction{}, uint32(0)
 	for _, r := range rules {
 		verdict, test, err := compileRule(r)
@@ -167,9 +167,9 @@ func callRangesOf(rules []*profiles.Syscall, calls map[string]uint32) (spans []c
 	return spans, nil
 }
 
-// compileRule returns the verdict of a rule and, if it has a condition, a load and a jump that skips the verdict. A
-// condition tests only the low 32 bits of an argument, because the kernel reads no more of the arguments that the
-// profile tests.
+// compileRule compiles one rule of the profile. verdict is the rule's return instruction. If the rule has a condition, test
+// loads the argument and skips the verdict on a mismatch. Only the argument's low 32 bits are compared, because the kernel
+// ignores the high bits of all arguments that the profile tests.
 func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, test []bpf.Instruction, err error) {
 	switch {
 	case r.Action == specs.ActAllow:
