@@ -17,7 +17,7 @@ import (
 // Joiner combines several archives of directories, as tar and docker cp write them, into one stream for Unpack with
 // Options.Whole.
 type Joiner struct {
-	Skipped int // the pipes and devices that were left out
+	Skipped int // number of pipes and device nodes that were left out
 
 	out   *tar.Writer
 	buf   []byte
@@ -32,8 +32,8 @@ func NewJoiner(w io.Writer) *Joiner {
 // Close ends the stream.
 func (j *Joiner) Close() error { return j.out.Close() }
 
-// Add writes the directory in the archive r to the stream under the path at, leaving out the subpaths in hidden. Only
-// the first directory may have the empty path.
+// Add copies the directory in the tar archive r to the output stream, and leaves out the subpaths listed in hidden. The
+// parameter at is the directory's path in the stream; it may be empty only in the first call.
 func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	in := tar.NewReader(r)
 	h, err := in.Next()
@@ -73,7 +73,8 @@ func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	return err
 }
 
-// writeParents writes entries for the directories above the path at. Unpack leaves those that already exist as they are.
+// writeParents writes tar entries for the parent directories of the given path. Unpack does not change parent directories
+// that already exist.
 func (j *Joiner) writeParents(at string) error {
 	if at == "" {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"syscall"
 )
 
-// NameOf returns the name that the source p has in a stream.
+// NameOf returns the name of the first tar entry when the path p is copied: its base name, or "." if that is ".." or "/".
 func NameOf(p string) string {
 	if name := path.Base(p); name != ".." && name != "/" {
 		return name
@@ -24,9 +24,9 @@ func NameOf(p string) string {
 	return "."
 }
 
-// Pack writes the file or directory name of root to w, under the name as. It follows name if that is a symlink, but no
-// symlink below it. It returns how many sockets, pipes and devices it has left out. After an error the stream has no end
-// marker.
+// Pack writes a file or directory to w as a tar stream. The parameter name is its path in root, and the parameter as is its
+// name in the stream. Pack follows name if that is a symlink, but no symlink below it. It returns how many sockets, pipes
+// and devices it has left out. After an error the stream has no end marker.
 func Pack(w io.Writer, root *os.Root, name, as string) (skipped int, err error) {
 	info, err := root.Stat(name)
 	if err != nil {
@@ -103,7 +103,7 @@ func (p *packer) packDir(in *os.Root, name, as string, info fs.FileInfo) error {
 }
 
 func (p *packer) packFile(in *os.Root, name, as string) error {
-	f, err := in.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe may have replaced it
+	f, err := in.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block if a pipe has replaced the file
 	if err != nil {
 		return err
 	}

@@ -26,17 +26,17 @@ type Options struct {
 	Name string
 	// Inherit gives each entry the owner of the directory that it is put into, if this process is root.
 	Inherit bool
-	// Whole makes the destination a replica of the directory "." of the stream. The destination gets its mode, and
-	// directories keep their setgid and sticky bits. Without Inherit, entries also keep their numeric owners if this
-	// process is root. The stream may have hard links.
+	// Whole makes the destination a replica of the stream's top directory, which must be named ".". The destination gets
+	// that directory's mode, and directories keep their setgid and sticky bits. Unless Inherit is set, entries also keep
+	// their numeric owners if this process is root. The stream may have hard links.
 	Whole bool
 	// Owners makes entries keep their numeric owners, if this process is root. Directories keep their setgid and sticky
 	// bits, and those that already exist get the owner and the mode from the stream.
 	Owners bool
 }
 
-// Unpack puts the file or directory of a stream into dest if that is a directory of root, and
-// otherwise gives it the name dest. Existing directories keep their mode and their other entries.
+// Unpack extracts the file or directory in a tar stream below root. As with cp -r, it goes inside dest if dest is an
+// existing directory, and is named dest otherwise. Existing directories keep their mode and their other entries.
 //
 // Each file and each new directory gets its name only when it is complete and flushed.
 func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
@@ -54,7 +54,7 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	if opt.Name != "" && h.Name != opt.Name {
 		return fmt.Errorf("the stream has %q in place of %q", h.Name, opt.Name)
 	}
-	if err := u.putFirst(root, dest, h); err != nil {
+	if err := u.unpackFirstEntry(root, dest, h); err != nil {
 		return err
 	}
 	if u.whole {
@@ -67,7 +67,7 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 			return u.closeDirsBelow(0)
 		}
 		if err == nil {
-			err = u.putNext(h)
+			err = u.unpackNextEntry(h)
 		}
 		if err != nil {
 			return err
@@ -80,19 +80,19 @@ type unpacker struct {
 	buf                []byte
 	inherit            bool
 	whole              bool
-	updateExistingDirs bool         // Options.Owners
+	updateExistingDirs bool         // existing directories get owner and mode from the stream
 	keepOwners         bool         // entries keep their owners
-	open               []*directory // the destination's directory, then those down to the latest entry
+	open               []*directory // stack of open directories, from the destination down to the latest entry
 }
 
 // directory is an open directory of the destination, into which entries are unpacked.
 type directory struct {
 	*os.Root
 	uid, gid int
-	entry    string      // its name in the stream
-	made     *tar.Header // its header if it is new; nil if it already existed
+	entry    string      // name of the directory's entry in the tar stream
+	made     *tar.Header // tar header of a newly created directory; nil if it already existed
 	renewed  *tar.Header // the owner and the mode to give an existing directory
-	name     string      // its name in its parent
+	name     string      // final name of the directory within its parent
 	temp     string      // its temporary name until it is complete; empty if it has none
 }
 
@@ -107,8 +107,8 @@ func (u *unpacker) nextHeader() (*tar.Header, error) {
 	return h, nil
 }
 
-// putFirst decides where the first entry of the stream goes, and puts it there.
-func (u *unpacker) putFirst(root *os.Root, dest string, h *tar.Header) error {
+// unpackFirstEntry decides where the first entry of the stream goes, and puts it there.
+func (u *unpacker) unpackFirstEntry(root *os.Root, dest string, h *tar.Header) error {
 	wantsDir := strings.HasSuffix(dest, "/") || strings.HasSuffix(dest, "/.")
 	dest = path.Clean(dest)
 	parent, name := path.Dir(dest), path.Base(dest)
@@ -126,8 +126,8 @@ func (u *unpacker) putFirst(root *os.Root, dest string, h *tar.Header) error {
 	return entryError("write", name, u.put(name, h))
 }
 
-// putNext puts an entry other than the first into its directory, and completes the directories that have ended.
-func (u *unpacker) putNext(h *tar.Header) error {
+// unpackNextEntry puts an entry other than the first into its directory, and completes the directories that have ended.
+func (u *unpacker) unpackNextEntry(h *tar.Header) error {
 	depth := len(u.open)
 	for depth > 1 && u.open[depth-1].entry != path.Dir(h.Name) {
 		depth--
@@ -162,7 +162,7 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 		return errors.New("a file cannot replace the directory, socket, pipe or device of that name")
 	}
 
-	if h.Typeflag == tar.TypeLink && u.whole { // no directory has a temporary name then
+	if h.Typeflag == tar.TypeLink && u.whole { // with Options.Whole, no directory has a temporary name
 		return u.open[0].Link(h.Linkname, h.Name)
 	}
 
@@ -182,7 +182,7 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 		err = in.Rename(temp, name)
 	}
 	if err != nil {
-		_ = in.Remove(temp) // it may not have been made
+		_ = in.Remove(temp) // the temporary file may not exist
 	}
 	return err
 }
@@ -199,7 +199,8 @@ func (u *unpacker) writeFile(name string, h *tar.Header) error {
 	return cmp.Or(err, f.Close())
 }
 
-// ownerFor returns the owner that a new entry of the directory in gets. ok is false if it keeps the user of this process.
+// ownerFor returns the owner for a new entry in the given directory. ok is false if the entry stays owned by the user of
+// this process.
 func (u *unpacker) ownerFor(in *directory, h *tar.Header) (uid, gid int, ok bool) {
 	if u.keepOwners {
 		return h.Uid, h.Gid, true
@@ -207,7 +208,8 @@ func (u *unpacker) ownerFor(in *directory, h *tar.Header) (uid, gid int, ok bool
 	return in.uid, in.gid, u.inherit
 }
 
-// setAttributes gives a new entry its owner, mode and time, and flushes it. name is its name in the directory in.
+// setAttributes sets the owner, mode and modification time of the new entry f, and flushes it. name is the entry's name
+// within the given directory.
 func (u *unpacker) setAttributes(f *os.File, in *directory, name string, h *tar.Header) error {
 	if uid, gid, ok := u.ownerFor(in, h); ok {
 		if err := f.Chown(uid, gid); err != nil {
@@ -256,7 +258,7 @@ func (u *unpacker) enter(in *os.Root, name string, dir *directory) (err error) {
 	return nil
 }
 
-// closeDirsBelow completes and closes directories until depth of them are open.
+// closeDirsBelow completes and closes the innermost open directories until only depth directories remain open.
 func (u *unpacker) closeDirsBelow(depth int) error {
 	for len(u.open) > depth {
 		dir := u.currentDir()
@@ -291,7 +293,7 @@ func (u *unpacker) abort() {
 	for i := len(u.open) - 1; i >= 0; i-- {
 		u.open[i].Close()
 		if temp := u.open[i].temp; temp != "" {
-			_ = u.open[i-1].RemoveAll(temp) // the caller gets the error that caused this
+			_ = u.open[i-1].RemoveAll(temp) // the caller already gets the error that caused the abort
 		}
 	}
 }
