@@ -15,7 +15,7 @@ const privateUID = 799999
 // account is the user that a command runs as; nil is this process's own user.
 type account struct {
 	uid, gid uint32
-	groups   []uint32 // nil means none, which the process inherits from the thread that starts it
+	groups   []uint32 // supplementary groups; nil inherits the starting thread's empty list
 }
 
 func (a *account) isRoot() bool { return a != nil && a.uid == 0 }

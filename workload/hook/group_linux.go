@@ -98,10 +98,10 @@ func (g *cgroup) remove() {
 	}
 }
 
-// Sweep kills the processes and removes the cgroups that an earlier process has left of commands with the given Name. No
-// other process may be running commands of that name.
+// Sweep cleans up after commands with the given Command.Name that an earlier process ran: it kills their remaining processes
+// and removes their cgroups. No other process may be running commands of that name.
 func Sweep(name string) {
-	left, _ := filepath.Glob(filepath.Join(ownCgroupDir(), cgroupPrefix+name+"-*")) // the pattern is good
+	left, _ := filepath.Glob(filepath.Join(ownCgroupDir(), cgroupPrefix+name+"-*")) // Glob fails only for a malformed pattern
 	for _, dir := range left {
 		(&cgroup{dir: dir}).remove()
 	}

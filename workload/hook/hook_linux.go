@@ -27,15 +27,15 @@ var (
 
 // Command describes a command to run.
 type Command struct {
-	// Name is part of the name of its control group: letters, digits and dashes.
+	// Name becomes part of the name of the command's cgroup. It consists of letters, digits and dashes.
 	Name string
 	// Argv is the program, by its absolute path, and its arguments; required. No
 	// shell sees them.
 	Argv []string
 	// Env is the whole environment, besides a plain PATH.
 	Env []string
-	// User by name or number; empty: an unprivileged user if this process is root,
-	// else its own.
+	// User is the name or uid of the user that runs the command. The default is an unprivileged user if this process is
+	// root, and otherwise the user of this process.
 	User string
 	// Timeout is required. After it, the command is killed with all processes that it has started.
 	Timeout time.Duration
@@ -83,7 +83,7 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 // runOnOwnThread runs the command from a confined thread, whose confinement the command inherits. The thread ends with
 // its goroutine. The command would die with the thread, so the goroutine waits for the command.
 func (c *Command) runOnOwnThread(ctx context.Context, who *account) (out []byte, err error) {
-	runtime.LockOSThread() // and never unlocked
+	runtime.LockOSThread() // stays locked, so that the confined thread ends with the goroutine
 	if unix.Gettid() == unix.Getpid() {
 		// The main thread cannot end, so it must not be confined. While this goroutine holds it, the next goroutine gets
 		// another thread.
@@ -125,7 +125,7 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 
 	ended := make(chan struct{})
 	go func() {
-		awaitEnd(pid)
+		awaitExitWithoutReaping(pid)
 		close(ended)
 	}()
 	var why error
@@ -140,7 +140,7 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 	// Kill before reaping: until then the group id cannot be reused.
 	_ = unix.Kill(-pid, unix.SIGKILL)
 	<-ended
-	group.kill() // and the processes that have left the process group
+	group.kill() // also kills the processes that have left the process group
 	err = cmd.Wait()
 	switch {
 	case why != nil:
@@ -165,8 +165,8 @@ func (c *Command) start(out *outputBuffer, group *cgroup, who *account) (*exec.C
 	return cmd, cmd.Start()
 }
 
-// awaitEnd waits until a child has ended, and leaves it to be reaped.
-func awaitEnd(pid int) {
+// awaitExitWithoutReaping waits until a child has ended, and leaves it to be reaped.
+func awaitExitWithoutReaping(pid int) {
 	for {
 		var info unix.Siginfo
 		if err := unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WNOWAIT, nil); !errors.Is(err, unix.EINTR) {
@@ -175,8 +175,8 @@ func awaitEnd(pid int) {
 	}
 }
 
-// outputBuffer keeps up to maxBytes of a command's output. If there is more, a strict buffer closes full; any other
-// keeps the end of the output.
+// outputBuffer keeps up to maxBytes of a command's output. On overflow, a strict buffer closes the channel named full, and a
+// non-strict buffer keeps only the last bytes.
 type outputBuffer struct {
 	b          []byte
 	maxBytes   int
