@@ -59,8 +59,8 @@ func Check(app intent.App, c Config, t *Tree) error {
 	return nil
 }
 
-// checkProgram returns an error if the image lacks an executable program. It accepts a program that only a host can
-// find, because its path has a placeholder or lies in a volume.
+// checkProgram returns an error unless program is an executable file in the image. A program whose path has a placeholder or
+// lies in a volume is accepted, because only the copy's host can look it up.
 func checkProgram(app intent.App, c Config, t *Tree, program string) error {
 	searchPath := cmp.Or(app.Run.Env["PATH"], c.Environ()["PATH"], workload.PlainPath)
 	if strings.Contains(program+searchPath, "${") {

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Defaults fills in the fields of an app that the leader must know from its image: user, stop signal, ports, volumes and
-// check. A job gets only the first two. Hosts read the other settings from the image themselves.
+// Defaults fills in an app's user, stop signal, ports, volumes and check from its image, because the leader needs these
+// fields. A job gets only the user and the stop signal. Hosts read the other settings from the image themselves.
 //
 // The notes are for the user. The error begins with the path of a field.
 func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error) {
@@ -136,7 +136,7 @@ func hasVolumeAt(app intent.App, dir string) bool { return inVolume(app, dir+"/"
 
 var notInName = lazyregexp.New(`[^a-z0-9]+`)
 
-// withVolume returns volumes with one at dir, named after that path.
+// withVolume returns a clone of volumes with an added volume at the path dir. The new volume is named after that path.
 func withVolume(volumes map[string]intent.Volume, dir string) map[string]intent.Volume {
 	stem := notInName().ReplaceAllString(strings.ToLower(dir), "-")
 	stem = cmp.Or(strings.Trim(stem[max(0, len(stem)-intent.MaxName+3):], "-"), "data")

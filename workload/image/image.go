@@ -15,24 +15,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// format is the format of an encoded Image.
+// format is the version number of the encoding of an Image.
 const format = 1
 
 // MaxEncoded is the size limit of an encoded Image.
 const MaxEncoded = 1 << 20
 
-// Image is the content of an image's package. The digest of that package covers all layers.
+// Image lists the settings and layers of a container image for each architecture. It is stored as an artifact package, whose
+// digest thus covers all layers.
 type Image struct {
 	Format    int        `json:"ganglion_image"`
-	Platforms []Platform `json:"platforms"` // by Arch
+	Platforms []Platform `json:"platforms"` // sorted by Arch
 }
 
 // Platform is an image for one architecture.
 type Platform struct {
-	Arch   string  `json:"arch"` // as GOARCH
+	Arch   string  `json:"arch"` // architecture, as a GOARCH value
 	ID     string  `json:"id"`   // digest of the original configuration, which engines show as the image's ID
 	Config Config  `json:"config"`
-	Layers []Layer `json:"layers"` // the lowest first
+	Layers []Layer `json:"layers"` // in order, with the base layer first
 }
 
 // Layer identifies the package of one image layer: a tar, which may be compressed with gzip or zstd.
@@ -56,14 +57,14 @@ type Config struct {
 
 // Healthcheck is the HEALTHCHECK of an image. Only Docker's format has one.
 type Healthcheck struct {
-	Test        []string      `json:",omitempty"` // NONE, CMD and a command, or CMD-SHELL and a script
+	Test        []string      `json:",omitempty"` // ["NONE"], ["CMD", program, args...] or ["CMD-SHELL", script]
 	Interval    time.Duration `json:",omitempty"`
 	Timeout     time.Duration `json:",omitempty"`
 	StartPeriod time.Duration `json:",omitempty"`
 	Retries     int           `json:",omitempty"`
 }
 
-// Encode returns the package of an image. Equal images give equal bytes in every release.
+// Encode returns the bytes of the artifact package that describes the image. Equal images give equal bytes in every release.
 func (im Image) Encode() ([]byte, error) {
 	im.Format = format
 	im.Platforms = slices.SortedFunc(slices.Values(im.Platforms), func(a, b Platform) int { return strings.Compare(a.Arch, b.Arch) })
@@ -75,13 +76,13 @@ func (im Image) Encode() ([]byte, error) {
 	return b, err
 }
 
-// Decode reads the package of an image.
+// Decode parses and validates the bytes that Image.Encode has returned.
 func Decode(b []byte) (im Image, err error) {
 	if len(b) > MaxEncoded {
 		return im, fmt.Errorf("the settings of an image have at most %d bytes", MaxEncoded)
 	}
 	switch err := json.Unmarshal(b, &im); {
-	case im.Format > format: // its other fields may have other types
+	case im.Format > format: // checked before err, because a newer format may not unmarshal
 		return Image{}, fmt.Errorf("the image has format %d, and this release reads %d; upgrade ganglion", im.Format, format)
 	case err != nil || im.Format < 1:
 		return Image{}, errors.New("the package is not an image; ganglion image push prints the digest of one")
@@ -105,7 +106,7 @@ func (im Image) Layers() map[string][]string {
 	return out
 }
 
-// For returns the platform of an architecture.
+// For returns the image's Platform for the architecture arch, and reports whether there is one.
 func (im Image) For(arch string) (Platform, bool) {
 	i := slices.IndexFunc(im.Platforms, func(p Platform) bool { return p.Arch == arch })
 	if i < 0 {
@@ -128,7 +129,7 @@ func (c Config) Argv(command, args []string) []string {
 	return slices.Concat(c.Entrypoint, c.Cmd)
 }
 
-// Environ returns the variables of the image.
+// Environ returns the image's environment variables, by name.
 func (c Config) Environ() map[string]string {
 	env := map[string]string{}
 	for _, kv := range c.Env {
@@ -171,8 +172,8 @@ func IsInit(program string) bool {
 
 // The content of the directory of an unpacked image.
 const (
-	RootDir   = "root"       // its file system
-	AboutFile = "image.json" // an Unpacked
+	RootDir   = "root"       // directory with the image's root file system
+	AboutFile = "image.json" // file with the image's metadata: the Unpacked struct as JSON
 )
 
 // Unpacked is the metadata that a host stores next to the files of an unpacked image.

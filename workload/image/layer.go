@@ -16,23 +16,23 @@ const (
 	MaxFiles = 500_000
 
 	maxPath     = 2048     // bytes of a path
-	maxName     = 255      // bytes of one of its elements
+	maxName     = 255      // bytes of one path element
 	maxLink     = 4095     // bytes of a link's target
-	maxMetadata = 64 << 20 // bytes of all names, targets and kept texts
+	maxMetadata = 64 << 20 // total bytes of file names, link targets and passwd and group contents
 	maxCaps     = 24       // bytes of the attribute security.capability
-	maxText     = 1 << 20  // bytes of a file of users or groups
+	maxText     = 1 << 20  // bytes of a passwd or group file
 )
 
 // Entry is a file of a layer. Layers list their entries in the order of the tar.
 type Entry struct {
 	_        struct{} `cbor:",toarray"`
 	Name     string   // clean and relative; "." is the root
-	Type     byte     // of package tar: a directory, file, symbolic link, hard link or pipe
+	Type     byte     // tar type flag: directory, file, symbolic link, hard link or pipe
 	Mode     uint32   // with the bits for setuid, setgid and sticky, as chmod(2) takes them
 	UID, GID uint32
 	Size     int64
-	Time     int64  // of the last change, in Unix seconds
-	Link     string // the target of either kind of link
+	Time     int64  // modification time, in Unix seconds
+	Link     string // target of a symbolic or hard link
 	Caps     string // the attribute security.capability
 	Text     string // the content of a file that may be /etc/passwd or /etc/group
 }
@@ -75,7 +75,7 @@ func Scan(r io.Reader, maxBytes int64, store func(i int, e Entry, content io.Rea
 			return nil, refuse("it unpacks to much more than its size, at %.80q", e.Name)
 		}
 
-		content, err := e.keepText(tr)
+		content, err := e.captureAccountFile(tr)
 		if err == nil && store != nil && e.Size > 0 {
 			err = store(len(entries), e, content)
 		}
@@ -137,9 +137,9 @@ func cleanName(name string) (string, error) {
 	return strings.Clone(clean), nil
 }
 
-// keepText stores the content in e.Text if the file may be /etc/passwd or /etc/group, and returns a reader of all
+// captureAccountFile stores the content in e.Text if the file may be /etc/passwd or /etc/group, and returns a reader of all
 // content. It matches only the end of the name, because those paths may be links to other files.
-func (e *Entry) keepText(content io.Reader) (io.Reader, error) {
+func (e *Entry) captureAccountFile(content io.Reader) (io.Reader, error) {
 	if e.Size > maxText || !strings.HasSuffix(e.Name, "passwd") && !strings.HasSuffix(e.Name, "group") {
 		return content, nil
 	}

@@ -12,27 +12,27 @@ import (
 // The names by which a layer removes files of lower layers.
 const (
 	whiteoutPrefix = ".wh."
-	opaqueName     = ".wh..wh..opq" // empties its directory
+	opaqueName     = ".wh..wh..opq" // hides all files that lower layers have in the same directory
 )
 
 const (
-	maxHops  = 40         // links in one path, as in Linux
+	maxHops  = 40         // most symlinks followed in one path, as in Linux
 	maxSteps = 50_000_000 // limits the time spent on layers with long symlinks
 )
 
 // File is a file of an image's Tree. Hard links share one File.
 type File struct {
 	Entry
-	Layer, Index int // the layer that has it, and its index in the result of Scan
+	Layer, Index int // number of the file's layer, and the file's index among that layer's entries
 }
 
 type node struct {
 	file     *File
 	parent   *node
 	children map[string]*node
-	length   int // of its path
-	touched  int // the last layer that wrote it, or something in it
-	hidden   int // the last layer that removed the files of lower layers from it
+	length   int // length of the node's full path, in bytes
+	touched  int // last layer that wrote this node or a file below it
+	hidden   int // last layer that removed the lower layers' files from this directory
 }
 
 // Tree is the file system of an image, in memory. It resolves every symlink inside itself, so the paths that All yields
@@ -40,7 +40,7 @@ type node struct {
 type Tree struct {
 	root                          *node
 	layer, nodes, metadata, steps int
-	paths                         int // bytes of all paths, which links make longer than their names
+	paths                         int // total bytes of all resolved paths, which symlinks can make longer than entry names
 }
 
 // NewTree returns the tree of an image without layers.
@@ -77,11 +77,11 @@ func (t *Tree) apply(f *File) error {
 	switch {
 	case err != nil:
 		return err
-	case dir == nil: // a whiteout of nothing
+	case dir == nil: // a whiteout in a directory that does not exist
 	case name == opaqueName:
-		t.hideLower(dir)
+		t.removeLowerLayerFiles(dir)
 	case isWhiteout:
-		t.hide(dir, hidden)
+		t.applyWhiteout(dir, hidden)
 	case f.Type == tar.TypeLink:
 		return t.addHardLink(dir, name, f.Link)
 	default:
@@ -90,26 +90,26 @@ func (t *Tree) apply(f *File) error {
 	return err
 }
 
-// hide applies a whiteout: it removes the files that lower layers have put at name in dir, and keeps those of the
+// applyWhiteout applies a whiteout: it removes the files that lower layers have put at name in dir, and keeps those of the
 // current layer.
-func (t *Tree) hide(dir *node, name string) {
+func (t *Tree) applyWhiteout(dir *node, name string) {
 	t.steps++
 	if n := dir.children[name]; n != nil && n.touched == t.layer {
-		t.hideLower(n)
+		t.removeLowerLayerFiles(n)
 	} else {
 		delete(dir.children, name)
 	}
 }
 
-// hideLower removes the files of lower layers from dir. It visits a directory only once per layer, however many
+// removeLowerLayerFiles removes the files of lower layers from dir. It visits a directory only once per layer, however many
 // whiteouts name it, and never in the lowest layer.
-func (t *Tree) hideLower(dir *node) {
+func (t *Tree) removeLowerLayerFiles(dir *node) {
 	if dir.hidden == t.layer {
 		return
 	}
 	dir.hidden = t.layer
 	for name := range dir.children {
-		t.hide(dir, name)
+		t.applyWhiteout(dir, name)
 	}
 }
 
@@ -151,8 +151,8 @@ func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 	return n, nil
 }
 
-// resolve follows a path from the root, and every link in it. With write it makes the missing
-// directories; otherwise it returns nil if there is no such path.
+// resolve returns the node at a path from the root, following all symlinks. If write is true, it creates missing
+// directories; otherwise it returns nil for a missing path.
 func (t *Tree) resolve(name string, write bool) (at *node, err error) {
 	at = t.root
 	for hops := 0; name != ""; {
@@ -191,7 +191,7 @@ func (t *Tree) resolve(name string, write bool) (at *node, err error) {
 	return at, nil
 }
 
-// Stat returns the file at a path, after all links. It returns nil if there is none.
+// Stat returns the file at a path, following all symlinks. It returns nil if there is none.
 func (t *Tree) Stat(name string) *File {
 	if n, _ := t.resolve(name, false); n != nil {
 		return n.file

@@ -36,7 +36,7 @@ func (a Accounts) Lookup(spec string) (User, error) {
 
 	uid, numeric := parseID(name)
 	u := User{UID: uid, Home: "/"}
-	if row := findRow(a.Passwd, name, 6); row != nil {
+	if row := findAccountRow(a.Passwd, name, 6); row != nil {
 		u.UID, _ = parseID(row[2])
 		u.GID, _ = parseID(row[3])
 		u.Name, u.Home = row[0], cmp.Or(row[5], "/")
@@ -51,7 +51,7 @@ func (a Accounts) Lookup(spec string) (User, error) {
 		u.Groups = a.groupsOf(u)
 		return u, nil
 	}
-	if row := findRow(a.Group, group, 3); row != nil {
+	if row := findAccountRow(a.Group, group, 3); row != nil {
 		group = row[2]
 	}
 	if u.GID, numeric = parseID(group); !numeric && group != "root" {
@@ -64,7 +64,7 @@ func (a Accounts) Lookup(spec string) (User, error) {
 // Groups resolves the groups of run.groups, by name or number. A numeric group need not be in /etc/group.
 func (a Accounts) Groups(names []string) (ids []uint32, err error) {
 	for _, name := range names {
-		if row := findRow(a.Group, name, 3); row != nil {
+		if row := findAccountRow(a.Group, name, 3); row != nil {
 			name = row[2]
 		}
 		id, numeric := parseID(name)
@@ -90,8 +90,8 @@ func (a Accounts) groupsOf(u User) []uint32 {
 	return groups
 }
 
-// findRow returns the fields of the first line of a passwd or group file whose name or id is key.
-func findRow(text, key string, fields int) []string {
+// findAccountRow returns the fields of the first line of a passwd or group file whose name or id is key.
+func findAccountRow(text, key string, fields int) []string {
 	want, numeric := parseID(key)
 	for _, row := range parseRows(text, fields) {
 		if id, _ := parseID(row[2]); numeric && id == want || !numeric && row[0] == key {

@@ -44,7 +44,7 @@ func File(ctx context.Context, file string, archs []string) (*Source, error) {
 	return a.newSource(ctx, err, pick, pick != "", archs)
 }
 
-// Stream reads an archive. If it holds several images, it picks the one with that name.
+// Stream reads an image archive from r. If the archive holds several images, name selects one of them.
 func Stream(ctx context.Context, r io.Reader, name string, archs []string) (*Source, error) {
 	a := &archive{}
 	return a.newSource(ctx, a.indexTar(ctx, r), name, false, archs)
@@ -83,7 +83,7 @@ func (a *archive) collect(ctx context.Context, c *platformCollector, name string
 	}
 	docker := len(list) > 0
 	if docker {
-		if err := a.addList(c, list, name, strict); err != nil || len(c.src.Image.Platforms) == len(c.wanted) {
+		if err := a.addDockerSavedImages(c, list, name, strict); err != nil || len(c.src.Image.Platforms) == len(c.wanted) {
 			return err
 		}
 	}
@@ -143,22 +143,22 @@ func selectImage[T any](all []T, name string, strict bool, namesOf func(T) []str
 	return nil, fmt.Errorf("it holds no image %.80q, but %.300q", name, offered)
 }
 
-func (a *archive) addList(c *platformCollector, list []savedImage, name string, strict bool) error {
+func (a *archive) addDockerSavedImages(c *platformCollector, list []savedImage, name string, strict bool) error {
 	list, err := selectImage(list, name, strict, func(s savedImage) []string { return s.RepoTags })
 	for _, s := range list {
-		if err := a.addSaved(c, s); err != nil {
+		if err := a.addDockerSavedImage(c, s); err != nil {
 			return err
 		}
 	}
 	return err
 }
 
-func (a *archive) addSaved(c *platformCollector, s savedImage) error {
+func (a *archive) addDockerSavedImage(c *platformCollector, s savedImage) error {
 	b, err := readDocument(a.reader(s.Config))
 	if err != nil {
 		return err
 	}
-	config, err := readConfiguration(b, digestIn(s.Config))
+	config, err := readConfiguration(b, digestFromFileName(s.Config))
 	if err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func (a *archive) savedLayer(file, plainDigest string) (image.Layer, error) {
 	if !isCompressed(r) {
 		return l, nil
 	}
-	if l.Digest = digestIn(file); l.Digest == "" || l.Digest == plainDigest {
+	if l.Digest = digestFromFileName(file); l.Digest == "" || l.Digest == plainDigest {
 		sum := sha256.New()
 		_, err = io.Copy(sum, r)
 		l.Digest = fmt.Sprintf("sha256:%x", sum.Sum(nil))
@@ -205,8 +205,8 @@ func (a *archive) savedLayer(file, plainDigest string) (image.Layer, error) {
 	return l, err
 }
 
-// digestIn returns the digest that a file of an archive is named after, or "".
-func digestIn(file string) string {
+// digestFromFileName returns the digest that a file of an archive is named after, or "".
+func digestFromFileName(file string) string {
 	hexed, _, _ := strings.Cut(strings.TrimPrefix(path.Base(file), "sha256:"), ".")
 	if len(hexed) != 2*sha256.Size || strings.Trim(hexed, "0123456789abcdef") != "" {
 		return ""

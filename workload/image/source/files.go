@@ -26,7 +26,7 @@ const (
 
 // archive gives access to the files of a tar or of a directory.
 type archive struct {
-	dir     *os.Root // nil: it is a tar
+	dir     *os.Root // the opened directory; nil if the archive is a tar
 	tar     io.ReaderAt
 	entries map[string]tarEntry
 	closers []io.Closer
@@ -38,7 +38,7 @@ type tarEntry struct {
 	link         string
 }
 
-// Close closes all that was opened.
+// Close closes all files that the archive has opened.
 func (a *archive) Close() (err error) {
 	for _, c := range a.closers {
 		err = errors.Join(err, c.Close())
@@ -90,7 +90,7 @@ func (a *archive) copyToTempFile(ctx context.Context, r io.Reader) (*os.File, er
 		return nil, err
 	}
 	a.closers = append(a.closers, f)
-	if os.Remove(f.Name()) != nil { // Windows removes no open file
+	if os.Remove(f.Name()) != nil { // Windows cannot remove an open file
 		a.closers = append(a.closers, removeOnClose(f.Name()))
 	}
 	defer context.AfterFunc(ctx, func() { f.Close() })()
@@ -119,7 +119,7 @@ type removeOnClose string
 
 func (r removeOnClose) Close() error { return os.Remove(string(r)) }
 
-// isCompressed reports whether r begins as gzip or zstd does.
+// isCompressed reports whether r begins with the magic bytes of gzip or zstd.
 func isCompressed(r io.ReaderAt) bool {
 	var head [4]byte
 	_, _ = r.ReadAt(head[:], 0) // a shorter file is not compressed

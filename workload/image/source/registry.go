@@ -47,7 +47,7 @@ func Name(s string) (string, error) {
 type registry struct {
 	repo   name.Repository
 	puller *remote.Puller
-	blobs  *http.Client // the puller cannot resume a download
+	blobs  *http.Client // downloads blobs, because the puller cannot resume a download
 }
 
 // Registry resolves an image name in its registry, for the given architectures. It uses the logins and CA certificates
@@ -165,7 +165,7 @@ func (r registry) explainError(err error) error {
 // isConnectionFailure reports whether a connection could not be made, broke, or timed out.
 func isConnectionFailure(err error) bool {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
-		return op.Op != "remote error" && op.Op != "local error" // alerts of TLS
+		return op.Op != "remote error" && op.Op != "local error" // these two are TLS alerts, not connection failures
 	}
 	late, ok := errors.AsType[net.Error](err)
 	return ok && late.Timeout() || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)

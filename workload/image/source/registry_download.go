@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
-// stallTimeout is how long a download may receive no data. All tries together must end before the agent gives up on the
-// upload, after a minute.
+// stallTimeout is how long a download may receive no data. The data is being uploaded to the agent, which gives up after a
+// minute, so all tries together must take less than that.
 const stallTimeout = 15 * time.Second
 
 // blobDownload reads a blob, and resumes when the connection breaks or stalls.
@@ -22,10 +22,10 @@ type blobDownload struct {
 	from     registry
 	request  *http.Request
 	offset   int64
-	failures int // since the last byte
+	failures int // failed tries since the last byte was received
 
 	body   io.ReadCloser
-	skip   int64 // bytes of body before offset, from a server that ignores Range
+	skip   int64 // bytes of body to discard, because the server ignored the Range header
 	cancel context.CancelCauseFunc
 }
 
@@ -37,7 +37,7 @@ func (r registry) blob(ctx context.Context, digest string) (io.ReadCloser, error
 	}
 	req.Header.Set("Accept-Encoding", "identity")
 	d := &blobDownload{from: r, request: req}
-	if err := d.open(resolveTimeout); err != nil { // a mirror may fetch the blob first
+	if err := d.open(resolveTimeout); err != nil { // a long timeout: a registry mirror may have to fetch the blob first
 		return nil, r.explainError(err)
 	}
 	return d, nil
@@ -79,7 +79,7 @@ func (d *blobDownload) Read(p []byte) (int, error) {
 		switch {
 		case n > 0 || len(p) == 0:
 			d.failures = 0
-			return n, nil // the body repeats its error
+			return n, nil // any error is returned again by the next read of the body
 		case err == nil:
 			continue
 		case err == io.EOF && d.body != nil: //nolint:errorlint // as io.Reader defines it

@@ -36,10 +36,10 @@ var errPrivateAddress = errors.New("it refers to another server at a private add
 // registryTransport is the HTTP transport to one registry and to the servers that it refers to, such as its token service.
 type registryTransport struct {
 	host           string
-	private, plain bool // whether privateVariable allows private addresses, and plain HTTP
+	private, plain bool // whether the user allows private addresses, and plain HTTP, for this registry
 	next           http.RoundTripper
 
-	tokenHost    atomic.Pointer[string] // the address for which tokenAlias stands
+	tokenHost    atomic.Pointer[string] // real address of the token service, which replaces tokenAlias in requests
 	exposedLogin atomic.Bool            // a password was sent unencrypted, without the user's consent
 }
 
@@ -72,7 +72,7 @@ func trustedCAs(host string) (*x509.CertPool, error) {
 	}
 	for _, dir := range dirs {
 		dir = filepath.Join(dir, "certs.d", host)
-		files, _ := os.ReadDir(dir) // most are missing, or closed to users
+		files, _ := os.ReadDir(dir) // most of these directories are missing or unreadable
 		for _, f := range files {
 			if filepath.Ext(f.Name()) != ".crt" {
 				continue

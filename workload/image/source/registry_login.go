@@ -24,7 +24,7 @@ func findLogin(ctx context.Context, repo name.Repository) (authn.Authenticator, 
 	if repo.RegistryStr() == name.DefaultRegistry {
 		longest = strings.TrimPrefix(longest, "index.")
 	}
-	for _, file := range podmanFiles() {
+	for _, file := range podmanAuthFiles() {
 		var logins struct{ Auths map[string]authn.AuthConfig }
 		b, err := readDocument(os.Open(file))
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || err == nil && len(b) == 0 {
@@ -45,8 +45,8 @@ func findLogin(ctx context.Context, repo name.Repository) (authn.Authenticator, 
 	return authn.Anonymous, nil
 }
 
-// podmanFiles returns the paths of podman's login files, in the search order of containers-auth.json(5).
-func podmanFiles() []string {
+// podmanAuthFiles returns the paths of podman's login files, in the search order of containers-auth.json(5).
+func podmanAuthFiles() []string {
 	files := []string{os.Getenv("REGISTRY_AUTH_FILE"), fmt.Sprintf("/run/containers/%d/auth.json", os.Getuid())}
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
 		files[1] = dir + "/containers/auth.json"

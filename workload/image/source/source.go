@@ -100,7 +100,7 @@ type blobStore interface {
 // platformCollector gathers the platforms of one image.
 type platformCollector struct {
 	src     *Source
-	wanted  []string // architectures
+	wanted  []string // architectures to collect
 	offered []string // all platforms that were seen, for errors
 	unsaved string   // a wanted platform that an archive names but does not hold
 	reads   int
@@ -112,7 +112,7 @@ func newCollector(archs []string) *platformCollector {
 
 // needsPlatform reports whether a platform is wanted and was not found yet. It also notes the platform as offered.
 func (c *platformCollector) needsPlatform(platform string) bool {
-	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" && platform != "/" { // an attestation, or another kind of artifact
+	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" && platform != "/" { // these mark an attestation or another artifact that is not an image
 		c.offered = append(c.offered, platform)
 	}
 	arch, linux := strings.CutPrefix(platform, "linux/")
