@@ -23,9 +23,9 @@ type child struct {
 	null    *os.File
 	cg      *program.Cgroup
 	forks   chan *forkRequest
-	image   *container.Namespace // nil: the copy runs no image
+	image   *container.Namespace // namespace of the copy's container image; nil if it has no image
 
-	pid       int // of the first process, until it is reaped; 0: none
+	pid       int // pid of the copy's main process until it is reaped; otherwise 0
 	startTime uint64
 }
 
@@ -100,9 +100,9 @@ func (c *child) startImage(f *forkRequest) (int, error) {
 	return pid, err
 }
 
-// start forks and execs the copy, with n as its start number.
+// start forks and execs the copy. n counts the copy's starts, and is passed to it as GANGLION_START.
 func (c *child) start(n int) error {
-	if err := c.renewGroup(); err != nil {
+	if err := c.reopenCgroup(); err != nil {
 		return err
 	}
 	sys := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL, Credential: c.credential()}
@@ -128,9 +128,9 @@ func (c *child) start(n int) error {
 	return nil
 }
 
-// renewGroup reopens the copy's cgroup. A killed cgroup must be recreated, and an agent may have recreated it while it
+// reopenCgroup reopens the copy's cgroup. A killed cgroup must be recreated, and an agent may have recreated it while it
 // was empty.
-func (c *child) renewGroup() error {
+func (c *child) reopenCgroup() error {
 	if c.cg == nil {
 		return nil
 	}
@@ -169,9 +169,9 @@ func (c *child) afterStart() {
 	}
 }
 
-// signalAll signals each process of the copy once, and wakes it if it is suspended: the
-// process group of the first process, then the descendants that have left that group. The pid
-// is not reused until the process is reaped.
+// signalAll sends sig once to each process of the copy, and then SIGCONT in case the process is suspended. It signals the
+// main process's group first, and then the descendants that have left that group. The main pid is safe to use, because it
+// cannot be reused before the process is reaped.
 func (c *child) signalAll(sig syscall.Signal) {
 	if c.pid != 0 {
 		_ = syscall.Kill(-c.pid, sig)
@@ -199,15 +199,14 @@ func (c *child) kill() {
 	}
 }
 
-// isEmpty reports whether no process of the copy is left. It is enough to look for children, because every descendant of
-// the keeper is below one. The caller must have just called reap.
+// isEmpty reports whether no process of the copy is left. It is enough to look for the keeper's direct children, because
+// without children it has no descendants. The caller must have just called reap.
 func (c *child) isEmpty() bool {
 	err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
 	return errors.Is(err, unix.ECHILD) && (c.cg == nil || !c.cg.Populated())
 }
 
-// reap reaps all ended children, and returns the exit of the first process if it
-// is among them.
+// reap reaps all exited children, and returns the exit status of the copy's main process if that is among them.
 func (c *child) reap() (e Ended, ok bool) {
 	for {
 		var ws syscall.WaitStatus

@@ -51,8 +51,8 @@ func (e *StartError) Error() string { return e.Msg }
 
 func (e *StartError) Unwrap() error { return e.Errno }
 
-// Start gives a new keeper its program and its lease, and returns once the exec
-// of start number n has succeeded.
+// Start sends a new keeper process the program and the lease, and returns once the program's exec has succeeded. n is the
+// number of this start of the copy.
 func (c *Client) Start(ctx context.Context, p Program, lease workload.Lease, n int) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opStart, Program: &p, Lease: &lease, Start: n})
 }
@@ -74,7 +74,8 @@ func (c *Client) Signal(ctx context.Context, sig syscall.Signal) (Status, error)
 	return c.roundTrip(ctx, request{Op: opSignal, Signal: sig})
 }
 
-// Freeze sets whether the keeper suspends its own restarts and leaves them to the agent, as a hard freeze requires.
+// Freeze sets whether the keeper process stops restarting the copy and leaves restarts to the agent. An operator's hard
+// freeze of the mesh requires that.
 func (c *Client) Freeze(ctx context.Context, hold bool) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opFreeze, Hold: hold})
 }
@@ -156,15 +157,15 @@ func (c *Client) Watch(ctx context.Context) (*Watch, error) {
 	return w, nil
 }
 
-// interruptOnCancel makes reads and writes on conn fail when ctx ends. The returned
-// function cancels that, and reports whether it came before ctx ended.
+// interruptOnCancel makes reads and writes on conn fail when ctx ends. The returned stop function disarms this, and reports
+// whether it was called before ctx ended.
 func interruptOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 }
 
-// Begin opens a watch and then calls Start, so that no exit can be missed. It calls lease only once the keeper is up,
-// because that takes time on a busy host and the lease may be renewed meanwhile. The caller closes the watch; it is nil
-// if Begin fails.
+// Begin opens a watch and then calls Start, so that no exit of the copy can be missed. It calls the lease function only
+// after the keeper has answered, because the keeper's startup takes time on a busy host and the lease may be renewed
+// meanwhile. The caller closes the watch; it is nil if Begin fails.
 func (c *Client) Begin(ctx context.Context, p Program, lease func() workload.Lease, n int) (*Watch, Status, error) {
 	w, err := c.Watch(ctx)
 	if err != nil {

@@ -15,15 +15,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
-// MayStart returns why no copy can start under a lease now, or nil if one can. The
-// keeper checks again.
+// MayStart returns an error if the lease has too little time left to start a copy now. The keeper process repeats this check
+// at the start.
 func MayStart(lease workload.Lease) error { return checkLeaseLive(bootclock.Now(), lease) }
 
 // alarm is a timerfd on CLOCK_BOOTTIME. Go's own timers run on a clock that
 // stands still while the host is suspended.
 type alarm struct {
 	f    *os.File
-	C    chan struct{} // holds at most one
+	C    chan struct{} // receives a value when the timer fires; buffers at most one
 	done sync.WaitGroup
 }
 

@@ -19,10 +19,10 @@ import (
 type Process interface {
 	// Ended is closed when the keeper and all processes of its copy have ended, or when the driver stops watching them.
 	Ended() <-chan struct{}
-	// Released reports, once Ended is closed, whether the driver has released the
-	// keeper.
+	// Released reports whether the driver has only stopped watching the keeper process, without ending it. It is valid once
+	// Ended is closed.
 	Released() bool
-	// End kills the keeper and all of its copy, and returns when neither runs.
+	// End kills the keeper and all processes of its copy, and returns when they are gone.
 	End(ctx context.Context) error
 }
 
@@ -30,13 +30,13 @@ type Process interface {
 type HandleConfig struct {
 	Spec   workload.Spec
 	Client *Client
-	// Watch was opened before the copy was started or adopted, so that no exit is
-	// missed. Run closes it.
+	// Watch is the connection on which the keeper sends its status. It must be opened before the copy is started or adopted,
+	// so that no exit is missed. Run closes it.
 	Watch   *Watch
 	Process Process
 	// Began is called with each instance that the keeper has started by itself.
 	Began func(workload.Instance)
-	// Explain, if set, adds the driver's knowledge to the exit of the process pid.
+	// Explain, if set, adds details that the driver knows, such as an OOM kill, to the exit status of the process pid.
 	Explain func(e workload.Exit, pid int) workload.Exit
 }
 
@@ -45,7 +45,7 @@ type HandleConfig struct {
 type Handle struct {
 	cfg    HandleConfig
 	exited chan workload.Exit
-	ended  chan struct{} // closed after the last exit was sent to exited, or when the driver is closed
+	ended  chan struct{} // closed after the last exit status was delivered, or when the driver is closed
 
 	mu       sync.Mutex // guards the fields below
 	inst     workload.Instance
@@ -108,7 +108,7 @@ func (h *Handle) Run() {
 		if h.cfg.Process.Released() {
 			return
 		}
-		select { // the last status is in the socket
+		select { // allow time to read the keeper's last status from the socket
 		case <-time.After(lastStatusTimeout):
 		case <-ctx.Done():
 		}
@@ -174,8 +174,8 @@ func (h *Handle) explainExit(e workload.Exit) workload.Exit {
 	return h.cfg.Explain(e, h.inst.Pid)
 }
 
-// finish delivers the copy's last exit. If the keeper has not reported one, it was killed together with its copy, by
-// another process or by its own timer at the lease's deadline.
+// finish delivers the copy's last exit status. If the keeper has not reported one, then the keeper was killed together with
+// its copy, by another process or by its own timer at the lease's deadline.
 func (h *Handle) finish() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -203,9 +203,9 @@ func (h *Handle) hasEnded() bool {
 	}
 }
 
-// Timeouts after which a keeper counts as stuck and is killed with its copy: for an answer, and for its exit after the
-// grace period. An overloaded machine must not cost a copy its grace period, so an answer to a stop may use part of that
-// period, up to slowAnswerTimeout.
+// Timeouts after which a keeper process counts as stuck and is killed with its copy. answerTimeout is for its answer to a
+// request, and exitTimeout for its exit after the grace period. The answer to a stop request may use part of the grace
+// period, up to slowAnswerTimeout, so that an overloaded machine does not get the copy killed early.
 const (
 	answerTimeout     = time.Second
 	slowAnswerTimeout = 3 * time.Second

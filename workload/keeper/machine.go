@@ -14,7 +14,7 @@ type phase string
 const (
 	phaseIdle     phase = "idle"     // nothing was started yet
 	phaseStarting phase = "starting" // an exec is under way
-	phaseRunning  phase = "running"  // something of the copy runs
+	phaseRunning  phase = "running"  // at least one process of the copy is running
 	phaseEnding   phase = "ending"   // the copy's processes are being killed
 	phaseWaiting  phase = "waiting"  // nothing runs, until the back-off is over
 	phaseOver     phase = "over"     // nothing runs, and nothing will
@@ -35,7 +35,7 @@ const (
 	stableRunTime   = time.Minute // a copy that has run this long is restarted without back-off
 	maxBackoff      = time.Minute // the longest wait between two restarts
 	firstCheckDelay = time.Millisecond
-	maxCheckDelay   = 20 * time.Millisecond // between two checks of an ending copy
+	maxCheckDelay   = 20 * time.Millisecond // longest delay between two checks whether the copy's processes are gone
 )
 
 // machine is the state machine that makes a keeper's decisions. It does no I/O. Each input is a method call with the
@@ -46,27 +46,27 @@ type machine struct {
 	start int // number of the last start
 
 	began         time.Duration // time of the last start
-	alive         bool          // the copy's main process has not ended
-	exit          Ended         // the latest exit of a main process
-	fenced        bool          // this start was signalled or killed because of the lease
+	alive         bool          // the copy's main process is still running
+	exit          Ended         // exit status of the main process that ended last
+	fenced        bool          // the current run was signalled or killed because its lease was expiring
 	signalled     bool          // the stop signal for the current lease deadline was sent
-	fenceSignalAt time.Duration // when the last signal because of the lease was sent; 0: none
+	fenceSignalAt time.Duration // when the copy was last signalled because its lease was expiring; 0: never
 	stopping      bool          // a stop was requested
 	killAt        time.Duration // end of the grace period, during a stop or after the main process has exited
 	killed        bool          // the copy was killed at or after the lease's deadline
 	signal        syscall.Signal
-	signalPending bool // signal still has to be sent
+	signalPending bool // machine.signal still has to be sent to the copy
 
 	failures   int           // consecutive exits without a stable run between them
 	restartAt  time.Duration // in phaseWaiting: when to restart
 	delayed    bool          // in phaseWaiting: the restart is not immediate, so the agent may take it over
 	frozen     bool          // a hard freeze: nothing is restarted until the thaw
-	checkAt    time.Duration // when to check the ending copy again
+	checkAt    time.Duration // when to check again whether the copy's processes are gone
 	checkDelay time.Duration
 }
 
-// begin accepts the lease and schedules the keeper's first start of the copy. An n above 1 is a restart that the agent
-// has delayed, so the next restart is delayed too.
+// begin accepts the lease and schedules the keeper's first start of the copy, which has the start number n. If n is above 1,
+// the agent has already restarted the copy with a back-off, so the keeper's next restart has a back-off too.
 func (m *machine) begin(now time.Duration, lease workload.Lease, n int) error {
 	if m.phase != phaseIdle {
 		return fmt.Errorf("start: the keeper has a copy already, in phase %s", m.phase)
@@ -133,7 +133,7 @@ func (m *machine) started(now time.Duration, ok bool) {
 // ended records the exit of the copy's main process. If a grace period is under way, the remaining processes get the
 // rest of it; otherwise they are killed at once.
 func (m *machine) ended(now time.Duration, e Ended) {
-	e.Start, e.Ran, e.Fenced = m.start, now-m.began, m.fenced || m.isFenceResponse(now)
+	e.Start, e.Ran, e.Fenced = m.start, now-m.began, m.fenced || m.exitFollowsLeaseSignal(now)
 	m.exit, m.alive = e, false
 	m.checkAt, m.checkDelay = now, firstCheckDelay
 	switch {
@@ -145,9 +145,9 @@ func (m *machine) ended(now time.Duration, e Ended) {
 	}
 }
 
-// isFenceResponse reports whether an exit at now counts as a response to the stop signal of an expiring lease, even if
+// exitFollowsLeaseSignal reports whether an exit at now counts as a response to the stop signal of an expiring lease, even if
 // the lease was renewed after that signal.
-func (m *machine) isFenceResponse(now time.Duration) bool {
+func (m *machine) exitFollowsLeaseSignal(now time.Duration) bool {
 	return m.fenceSignalAt > 0 && now-m.fenceSignalAt <= m.lease.Fence
 }
 
@@ -191,9 +191,9 @@ func (m *machine) freeze(frozen bool) {
 	m.delayed = m.delayed || frozen && m.phase == phaseWaiting
 }
 
-// handOver leaves the restart after the given start to the agent, which has its
-// own restart policy. An immediate restart is not handed over.
-func (m *machine) handOver(start int) {
+// leaveRestartToAgent gives up the pending restart, so that the agent can do it by its own restart policy. start must be the number of
+// the copy's latest start. A restart without delay is not handed over.
+func (m *machine) leaveRestartToAgent(start int) {
 	if m.phase == phaseWaiting && m.delayed && m.start == start {
 		m.phase = phaseOver
 	}
@@ -207,16 +207,16 @@ func (m *machine) next(now time.Duration) (do action, wake time.Duration) {
 			m.phase = phaseOver
 		}
 	case phaseWaiting:
-		return m.nextStart(now)
+		return m.nextActionWhileWaiting(now)
 	case phaseRunning:
-		return m.nextRunning(now)
+		return m.nextActionWhileRunning(now)
 	case phaseEnding:
 		return m.nextCheck(now, actionKill)
 	}
 	return actionNone, 0
 }
 
-func (m *machine) nextStart(now time.Duration) (action, time.Duration) {
+func (m *machine) nextActionWhileWaiting(now time.Duration) (action, time.Duration) {
 	switch {
 	case m.stopping, !m.lease.Live(now):
 		m.phase = phaseOver
@@ -231,7 +231,7 @@ func (m *machine) nextStart(now time.Duration) (action, time.Duration) {
 	return actionStart, 0
 }
 
-func (m *machine) nextRunning(now time.Duration) (action, time.Duration) {
+func (m *machine) nextActionWhileRunning(now time.Duration) (action, time.Duration) {
 	late := now >= m.lease.Deadline
 	if late || (m.stopping || !m.alive) && now >= m.killAt {
 		if late {
@@ -246,7 +246,7 @@ func (m *machine) nextRunning(now time.Duration) (action, time.Duration) {
 		return actionSignal, 0
 	}
 
-	// Signal the copy one fence period before the lease expires, so that it can exit in time.
+	// Signal the copy ahead of the lease's deadline, by the margin lease.Fence, so that it can exit in time.
 	wake := m.lease.Deadline
 	if m.stopping || !m.alive {
 		wake = min(wake, m.killAt)
@@ -266,7 +266,7 @@ func (m *machine) nextRunning(now time.Duration) (action, time.Duration) {
 	return do, min(again, wake)
 }
 
-// markFenced records that this start is being ended because of the lease.
+// markFenced records that the current run of the copy is being ended because its lease expires.
 func (m *machine) markFenced() {
 	m.fenced = true
 	if !m.alive {
@@ -274,11 +274,11 @@ func (m *machine) markFenced() {
 	}
 }
 
-// nextCheck returns the action do each time that a check of the ending copy is due. The delay between checks doubles, up
-// to maxCheckDelay.
+// nextCheck paces the polling for the copy's remaining processes. It returns the given action if a poll is due, and
+// otherwise the time to wake up. The delay between polls doubles, up to maxCheckDelay.
 func (m *machine) nextCheck(now time.Duration, do action) (action, time.Duration) {
 	if m.phase == phaseEnding && now >= m.lease.Deadline && !m.killed {
-		m.checkAt = now // once more at the deadline, without a pause
+		m.checkAt = now // repeat the kill at once when the lease's deadline is reached
 	}
 	if now < m.checkAt {
 		wake := m.checkAt

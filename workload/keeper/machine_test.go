@@ -177,7 +177,7 @@ func (w *world) order() {
 		}
 	case 7:
 		if w.r.IntN(10) == 0 {
-			w.m.handOver(w.m.start)
+			w.m.leaveRestartToAgent(w.m.start)
 		}
 	case 8:
 		w.m.freeze(w.r.IntN(3) == 0)
@@ -327,9 +327,9 @@ func TestAgentsRestartIsCounted(t *testing.T) {
 	if !m.delayed || m.start != 5 {
 		t.Errorf("%+v", m)
 	}
-	m.handOver(4)
+	m.leaveRestartToAgent(4)
 	expect(t, m, 0, actionNone, time.Second)
-	m.handOver(5)
+	m.leaveRestartToAgent(5)
 	expect(t, m, 0, actionNone, 0)
 	if m.phase != phaseOver {
 		t.Errorf("phase %s after the agent took over", m.phase)
@@ -398,7 +398,7 @@ func TestFrozenMachineRestartsNothing(t *testing.T) {
 	if do, _ := m.next(time.Second); do != actionNone {
 		t.Fatalf("held while it waits: it says %d", do)
 	}
-	m.handOver(1)
+	m.leaveRestartToAgent(1)
 	if m.phase != phaseOver {
 		t.Fatalf("taken over: %s", m.phase)
 	}

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	firstRequestTimeout = 15 * time.Second // for the first request after the keeper's start
+	firstRequestTimeout = 15 * time.Second // how long a new keeper waits for the request to start its copy
 	releaseMemoryAfter  = 2 * time.Second  // time after the start at which startup memory is released
-	closeTimeout        = 2 * time.Second  // for sending the last status
+	closeTimeout        = 2 * time.Second  // how long an exiting keeper tries to send its last status
 )
 
 // Run is the main function of a keeper process; main must call it before anything else. Standard input is the listening
@@ -200,7 +200,7 @@ func (k *keeper) perform(do action) {
 	}
 }
 
-// reap reaps children, and passes their exits to the machine.
+// reap reaps exited children, and informs the state machine when the main process has exited and when no process is left.
 func (k *keeper) reap() {
 	if e, ok := k.child.reap(); ok {
 		if k.m.ended(bootclock.Now(), e); k.m.phase == phaseEnding {
@@ -217,10 +217,10 @@ func (k *keeper) answer(req request) (r reply) {
 	var err error
 	switch req.Op {
 	case opStart:
-		err = k.startFirst(req)
+		err = k.handleStartRequest(req)
 	case opExtend:
-		// Move the timer before the reply. A client that has seen a deadline then
-		// knows that an earlier end of the keeper was not caused by that timer.
+		// Move the deadman timer before replying. Once the client has seen the new deadline, it can be sure that this timer
+		// does not kill the keeper any earlier.
 		err = errors.Join(k.m.extend(bootclock.Now(), req.Token, req.Deadline), k.deadman.set(k.m.deadmanDeadline()))
 	case opStop:
 		k.m.stop(bootclock.Now(), req.Signal, req.Grace)
@@ -229,7 +229,7 @@ func (k *keeper) answer(req request) (r reply) {
 	case opFreeze:
 		k.m.freeze(req.Hold)
 	case opTake:
-		k.m.handOver(req.Start)
+		k.m.leaveRestartToAgent(req.Start)
 	case opStatus:
 	default:
 		err = fmt.Errorf("request %q is not known", req.Op)
@@ -248,9 +248,9 @@ func (k *keeper) signalMainProcess(sig syscall.Signal) error {
 	return syscall.Kill(k.child.pid, sig)
 }
 
-// startFirst handles the request for the keeper's first start of the copy. If the start fails, the keeper exits: nothing
+// handleStartRequest handles the request for the keeper's first start of the copy. If the start fails, the keeper exits: nothing
 // depends on it yet, and the agent gets the error.
-func (k *keeper) startFirst(req request) error {
+func (k *keeper) handleStartRequest(req request) error {
 	if req.Program == nil || req.Lease == nil || len(req.Program.Argv) == 0 {
 		return errors.New("start: no program or no lease")
 	}

@@ -25,13 +25,13 @@ type server struct {
 
 	mu       sync.Mutex
 	last     Status
-	watchers map[chan Status]bool // each holds the newest status not yet written
+	watchers map[chan Status]bool // one channel for each watcher, which buffers its newest unsent status
 }
 
 // loopCall is a request on its way to the keeper's loop, with a channel for the reply.
 type loopCall struct {
 	req   request
-	reply chan reply // holds one
+	reply chan reply // buffered, so that the loop never blocks on it
 }
 
 // newServer takes over the listening socket that the keeper was started with.
@@ -107,9 +107,9 @@ func (s *server) publish(st Status) {
 	}
 }
 
-// mayControl reports whether the process at the other end of conn runs as root or as the keeper's user, which is the
+// peerIsAuthorized reports whether the process at the other end of conn runs as root or as the keeper's user, which is the
 // agent's. The mode of the socket's directory enforces the same; this check covers a mode that was loosened.
-func mayControl(conn *net.UnixConn) bool {
+func peerIsAuthorized(conn *net.UnixConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return false
@@ -125,7 +125,7 @@ func mayControl(conn *net.UnixConn) bool {
 }
 
 func (s *server) handle(conn *net.UnixConn, end <-chan struct{}) {
-	if !mayControl(conn) {
+	if !peerIsAuthorized(conn) {
 		return
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(ioTimeout))
@@ -139,14 +139,14 @@ func (s *server) handle(conn *net.UnixConn, end <-chan struct{}) {
 		s.watch(conn, req.Format, lines, end)
 		return
 	}
-	if r, ok := s.callLoop(req, end); ok {
+	if r, ok := s.forwardToMainLoop(req, end); ok {
 		r.Format = req.Format
 		_ = writeLine(conn, r)
 	}
 }
 
-// callLoop passes a request to the keeper's loop and returns the reply. If the loop has ended, the reply is an error.
-func (s *server) callLoop(req request, end <-chan struct{}) (reply, bool) {
+// forwardToMainLoop passes a request to the keeper's loop and returns the reply. If the loop has ended, the reply is an error.
+func (s *server) forwardToMainLoop(req request, end <-chan struct{}) (reply, bool) {
 	c := loopCall{req, make(chan reply, 1)}
 	select {
 	case s.calls <- c:
@@ -158,7 +158,8 @@ func (s *server) callLoop(req request, end <-chan struct{}) (reply, bool) {
 	}
 }
 
-// watch writes the status now and at each change, and accepts opTake requests.
+// watch writes the keeper's status to conn, now and at each change. It also accepts the agent's requests to take over a
+// restart (opTake).
 func (s *server) watch(conn *net.UnixConn, format int, lines *bufio.Scanner, end <-chan struct{}) {
 	w := make(chan Status, 1)
 	s.mu.Lock()
@@ -181,7 +182,7 @@ func (s *server) watch(conn *net.UnixConn, format int, lines *bufio.Scanner, end
 				return
 			}
 			if req.Op == opTake {
-				s.callLoop(req, end)
+				s.forwardToMainLoop(req, end)
 			}
 		}
 	})
