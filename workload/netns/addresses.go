@@ -12,7 +12,7 @@ const quarantine = 10 * time.Minute
 
 // Place is the part of the mesh's network in which a copy gets its address. With the zero Place, a copy gets only loopback.
 type Place struct {
-	Block netip.Prefix // of the host; its first address is the gateway
+	Block netip.Prefix // the host's address block, whose first usable address is the gateway
 	Group uint32       // the device group of the veth
 }
 
@@ -28,7 +28,8 @@ func (e *FullError) Error() string {
 	return fmt.Sprintf("all %d addresses of this host's block %s are in use; stop other copies with their own network here, or add a host", e.Size, e.Block)
 }
 
-// addressPool records which addresses of a host's block are in use, by their last byte, which also names the veth.
+// addressPool records which addresses of a host's address block are in use. It is indexed by an address's last byte, which
+// is also the number in the name of its veth.
 type addressPool struct {
 	used  [256]bool
 	freed [256]time.Time
@@ -37,7 +38,7 @@ type addressPool struct {
 // allocate reserves a free address of a block. The search begins at a hash of key, so a copy usually gets its former
 // address after a reboot. If all free addresses are in quarantine, allocate returns the one that was released first.
 func (a *addressPool) allocate(block netip.Prefix, key string, now time.Time) (netip.Addr, error) {
-	size := 1<<min(32-block.Bits(), 8) - 3 // without the first, the gateway and the last
+	size := 1<<min(32-block.Bits(), 8) - 3 // excludes the network, gateway and broadcast addresses
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(key)) // never fails
 	addr, start, best := block.Addr().As4(), int(hash.Sum32()>>1), -1

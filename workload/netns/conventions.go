@@ -5,10 +5,10 @@ package netns
 // match them by their prefix.
 const (
 	LinkPrefix = "gln"
-	MeshLink   = LinkPrefix + "-mesh" // leads to the copies of other hosts
+	MeshLink   = LinkPrefix + "-mesh" // tunnel interface that leads to the copies on other hosts
 )
 
-// MaxMTU is the MTU of the links of copies, and the highest one of MeshLink.
+// MaxMTU is the MTU of the copies' veth interfaces, and the upper limit for the MTU of the tunnel interface MeshLink.
 const MaxMTU = 1420
 
 // DNSPort is the port of the agent's DNS server at the gateway address.

@@ -13,14 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RedirectDNS redirects DNS queries for 127.0.0.11:53 in a new namespace to the address just below the gateway's, which
-// the host translates. ns is a descriptor of the namespace, and addr is the copy's address.
+// RedirectDNS adds nftables rules to a copy's new network namespace. They redirect DNS queries for 127.0.0.11:53 to the
+// gateway's address minus one, which the host then translates. ns is a descriptor of the namespace, and addr is the copy's
+// address.
 //
 // The rules keep no state, so the namespace needs no connection tracking. No socket is involved,
 // so the copy may bind port 53 itself.
 func RedirectDNS(ns int, addr, gateway netip.Addr) error {
 	const (
-		priority     = -310   // before the connection tracking that the copy may turn on
+		priority     = -310   // runs before connection tracking, which the copy may turn on
 		saddr, daddr = 12, 16 // offsets in the IP header
 		sport, dport = 0, 2   // offsets in the header of TCP or UDP
 	)

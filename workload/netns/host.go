@@ -24,9 +24,9 @@ import (
 
 // Config configures a Host.
 type Config struct {
-	Dir       string       // holds the pins, the bind mounts that keep namespaces alive; see Dir
-	ForPID1   bool         // PID 1 starts the copies or the agent, and must see the pins
-	Simulated bool         // hand out addresses, and touch no kernel
+	Dir       string       // directory of the bind mounts (pins) that keep namespaces alive; see func Dir
+	ForPID1   bool         // PID 1 starts the copies or the agent, so it must see the namespace mounts
+	Simulated bool         // only allocate addresses; create nothing in the kernel
 	Logger    *slog.Logger // default: none
 }
 
@@ -39,7 +39,7 @@ type Host struct {
 
 	mu       sync.Mutex
 	addrs    addressPool
-	released []workload.Net // not deleted yet; their addresses are still in use
+	released []workload.Net // networks that wait for deletion; their addresses are still reserved
 }
 
 // New returns a Host. It creates nothing.
@@ -87,7 +87,7 @@ func (h *Host) Adopt(running []workload.Instance) []workload.Net {
 	var pins []workload.Net
 	if !h.cfg.Simulated {
 		var err error
-		if pins, err = listPins(h.cfg.Dir); err != nil {
+		if pins, err = listMountedNamespaces(h.cfg.Dir); err != nil {
 			h.cfg.Logger.Warn("list the networks of copies", "error", err)
 		}
 	}
@@ -115,7 +115,7 @@ func (h *Host) Adopt(running []workload.Instance) []workload.Net {
 func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 	ofProcess := "/proc/" + strconv.Itoa(inst.Pid) + "/ns/net"
 	c := inst.Spec.Container
-	if c == nil || c.Net.Namespace == "" { // its record may be lost
+	if c == nil || c.Net.Namespace == "" { // the copy's record may be lost, so search by its process's namespace
 		if i := slices.IndexFunc(pins, func(n workload.Net) bool { return program.SameFile(n.Namespace, ofProcess) }); i >= 0 {
 			return pins[i]
 		}
@@ -125,7 +125,8 @@ func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 		return c.Net
 	}
 
-	// A keeper or a launcher runs in the host's network, which must never be pinned.
+	// inst.Pid may be a keeper or launcher process. Those run in the host's network namespace, which must never be
+	// bind-mounted as a copy's.
 	if ns, err := os.Open(ofProcess); err == nil {
 		defer ns.Close()
 		if !program.SameFile("/proc/self/fd/"+strconv.Itoa(int(ns.Fd())), "/proc/self/ns/net") {
@@ -137,7 +138,8 @@ func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 	return c.Net
 }
 
-// Make makes a network for a version of a copy. The error for a full block is a FullError.
+// Make creates a network namespace for a version of a copy, with an address from at.Block if that is set. It returns a
+// FullError if the block has no free address.
 func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net, error) {
 	for {
 		var n workload.Net
@@ -156,7 +158,7 @@ func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net,
 			}
 		}
 
-		if n.Namespace = filepath.Join(h.cfg.Dir, pinName(id, n.Addr)); h.cfg.Simulated {
+		if n.Namespace = filepath.Join(h.cfg.Dir, namespaceFileName(id, n.Addr)); h.cfg.Simulated {
 			return n, nil
 		}
 		err := createNetwork(n, at, h.cfg.ForPID1)
@@ -179,12 +181,12 @@ func (h *Host) Usable(n workload.Net) bool { return h.cfg.Simulated || Pinned(n)
 // ErrNoLink is returned for a network whose veth somebody has deleted.
 var ErrNoLink = errors.New("its link on the host is gone")
 
-// Regroup makes sure that the veth of n is in a device group.
+// Regroup moves the host's end of n's veth into the given device group, unless it is there already.
 func (h *Host) Regroup(n workload.Net, group uint32) error {
 	if h.cfg.Simulated {
 		return nil
 	}
-	link, err := linkOf(n)
+	link, err := hostVethOf(n)
 	switch {
 	case err != nil:
 		return err
@@ -212,10 +214,10 @@ func Remove(cfg Config) error {
 	if cfg.Simulated {
 		return nil
 	}
-	pins, err := listPins(cfg.Dir)
+	pins, err := listMountedNamespaces(cfg.Dir)
 	if err := errors.Join(err, deleteNetworks(pins, cfg.ForPID1)); err != nil {
 		return fmt.Errorf("remove the networks of copies: %w", err)
 	}
-	_ = os.Remove(cfg.Dir) // most agents never made it
+	_ = os.Remove(cfg.Dir) // the directory does not exist on most hosts
 	return nil
 }

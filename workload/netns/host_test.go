@@ -202,7 +202,7 @@ func TestTheNextAgentKeepsTheNetworksOfRunningCopies(t *testing.T) {
 	}
 	next.deleteReleased()
 	for i, n := range append(nets, foreign) {
-		if link, _ := linkOf(n); Pinned(n) != (i != 3) || (link != nil) != (i != 3) {
+		if link, _ := hostVethOf(n); Pinned(n) != (i != 3) || (link != nil) != (i != 3) {
 			t.Errorf("%+v: pinned: %v, link: %v", n, Pinned(n), link)
 		}
 	}

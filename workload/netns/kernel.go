@@ -54,7 +54,7 @@ func createNetwork(n workload.Net, at Place, forPID1 bool) error {
 	if err := addVeth(n, ns, at); err != nil {
 		return err
 	}
-	if err := Inside(n, func() error { return setUpInside(n.Addr, at.gateway()) }); err != nil {
+	if err := Inside(n, func() error { return configureCopyInterface(n.Addr, at.gateway()) }); err != nil {
 		return err
 	}
 	return RedirectDNS(int(ns.Fd()), n.Addr, at.gateway())
@@ -65,9 +65,9 @@ func setUpLoopback() error {
 	for _, s := range [][2]string{
 		{"ipv4/ip_unprivileged_port_start", "0"},
 		{"ipv4/ping_group_range", "0 2147483647"},
-		{"ipv6/conf/default/disable_ipv6", "1"}, // for the veth; loopback keeps ::1
+		{"ipv6/conf/default/disable_ipv6", "1"}, // disables IPv6 on the veth; loopback keeps ::1
 	} {
-		// A host that is a container may have them read-only, or lack some of the groups.
+		// If the host is itself a container, these sysctls may be read-only, or some gids of ping_group_range may not exist.
 		if err := SetSysctl(s[0], s[1]); err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -104,8 +104,8 @@ func addVeth(n workload.Net, ns *os.File, at Place) error {
 	return nil
 }
 
-// setUpInside gives a copy's end of the veth its address and the default route. It must run in the copy's namespace.
-func setUpInside(addr, gateway netip.Addr) error {
+// configureCopyInterface gives a copy's end of the veth its address and the default route. It must run in the copy's namespace.
+func configureCopyInterface(addr, gateway netip.Addr) error {
 	link, err := netlink.LinkByName(copyLink)
 	if err == nil {
 		err = errors.Join(
@@ -124,8 +124,8 @@ func hostPrefix(addr netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(32, 32)}
 }
 
-// linkOf returns the veth of n on the host, or nil if it has none.
-func linkOf(n workload.Net) (netlink.Link, error) {
+// hostVethOf returns the veth of n on the host, or nil if it has none.
+func hostVethOf(n workload.Net) (netlink.Link, error) {
 	if !n.Addr.IsValid() {
 		return nil, nil
 	}
@@ -139,13 +139,13 @@ func linkOf(n workload.Net) (netlink.Link, error) {
 // deleteNetworks deletes the veths, the connection tracking entries and the namespace mounts (pins) of networks. The
 // pins go last, so that after a crash the next agent finds them and finishes the work.
 //
-// A veth is deleted explicitly, because an open socket can keep its namespace alive. A veth that had no alias yet never
-// had a socket, and goes with its namespace.
+// A veth is deleted explicitly, because an open socket can keep its namespace alive. A half-created veth without an alias is
+// not found here. Its namespace never had a socket, so that veth vanishes with the namespace.
 func deleteNetworks(list []workload.Net, forPID1 bool) error {
 	var errs []error
 	var flows flowFilter
 	for _, n := range list {
-		link, err := linkOf(n)
+		link, err := hostVethOf(n)
 		if link != nil {
 			if err = netlink.LinkDel(link); errors.Is(err, unix.ENODEV) {
 				err = nil

@@ -33,17 +33,17 @@ func Dir(dataDir string, main bool) string {
 	return fmt.Sprintf("%s-%x", mainDir, sum[:6])
 }
 
-// pinName returns the file name at which a new namespace is mounted: APP.N@ADDRESS@RANDOM. The random part keeps a
+// namespaceFileName returns the file name at which a new namespace is mounted: APP.N@ADDRESS@RANDOM. The random part keeps a
 // driver from taking a new namespace for an earlier one that it has prepared.
-func pinName(id workload.CopyID, addr netip.Addr) string {
+func namespaceFileName(id workload.CopyID, addr netip.Addr) string {
 	text, _ := addr.MarshalText() // empty without an address
 	return fmt.Sprintf("%s.%d@%s@%s", id.App, id.N, text, strings.ToLower(rand.Text()[:8]))
 }
 
-// listPins returns the networks whose namespaces have a mount point in dir.
-func listPins(dir string) (list []workload.Net, err error) {
+// listMountedNamespaces returns the networks whose namespaces have a mount point in dir.
+func listMountedNamespaces(dir string) (list []workload.Net, err error) {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // only root has pins
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // only an agent that runs as root mounts namespaces
 		return nil, nil
 	}
 	for _, e := range entries {
@@ -89,13 +89,13 @@ func pinNamespace(ns *os.File, n workload.Net, forPID1 bool) error {
 	return bind()
 }
 
-// unpinNamespace unmounts the namespace of n and removes its mount point. Removing the file unmounts it in all other
-// mount namespaces. The agent's systemd unit has the mount twice, once hidden, and only an unmount in PID 1's namespace
-// reaches the hidden one.
+// unpinNamespace unmounts the namespace of n and removes its mount point, which also unmounts it in all other mount
+// namespaces. Inside the agent's systemd unit the mount exists twice, and one of the two is hidden. Only an unmount in PID
+// 1's mount namespace removes the hidden mount.
 func unpinNamespace(n workload.Net, forPID1 bool) error {
 	unmount := func() error { return unix.Unmount(n.Namespace, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) }
 	if forPID1 {
-		_ = inPID1MountNamespace(unmount) // the removal reports a mount that is left
+		_ = inPID1MountNamespace(unmount) // if a mount remains, os.Remove below reports the error
 	}
 	_ = unmount()
 	if err := os.Remove(n.Namespace); !errors.Is(err, fs.ErrNotExist) {

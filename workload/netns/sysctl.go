@@ -45,8 +45,8 @@ func SysctlsReadOnly() bool {
 	return errors.Is(err, syscall.EROFS)
 }
 
-// SetLinkSysctls gives a link of the host the settings that the veths of copies and MeshLink share.
-// Call it before the link is up.
+// SetLinkSysctls sets the sysctls of a host interface that is a copy's veth or the tunnel MeshLink. Call it before the
+// interface is up.
 func SetLinkSysctls(name string) error {
 	for _, key := range []string{"rp_filter", "src_valid_mark", "route_localnet", "forwarding"} {
 		if err := SetSysctl("ipv4/conf/"+name+"/"+key, "1"); err != nil {
