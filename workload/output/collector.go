@@ -20,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Command is the argument that makes the ganglion binary the collector. The store's directory
-// follows it.
+// Command is the command-line argument that makes the ganglion binary run as the output collector. The next argument is the
+// output directory.
 const Command = "collector"
 
 // quitSignal ends the collector even while copies run. The collector ignores the usual signals: at a shutdown it must
@@ -46,8 +46,8 @@ func RunCollector(dir string) error {
 	return Collect(ctx, Config{Dir: dir})
 }
 
-// Collect moves the output of copies from their pipes into bounded files. It returns when ctx
-// ends, when neither a store nor a copy has a pipe open, or at once if another collector runs.
+// Collect moves the output of copies from their pipes into size-limited files. It returns when ctx ends, or when neither the
+// agent's Store nor any copy has a pipe open. It returns at once if another collector is running.
 func Collect(ctx context.Context, cfg Config) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -75,10 +75,10 @@ type collector struct {
 	control int    // the read end of controlPipe
 	line    []byte // the incomplete last line read from controlPipe
 	sources map[int32]*source
-	pipes   map[uint64]bool // the inodes of the sources
+	pipes   map[uint64]bool // inodes of the pipes that are already open as sources
 	buf     []byte
 	journal journalQueue
-	waiting map[*source]bool // sources without a writer, or with journal messages that become due
+	waiting map[*source]bool // sources to check again: they have no writer, or pending journal messages
 	visited time.Time        // when revisit last checked the waiting sources
 }
 
@@ -94,7 +94,7 @@ func (c *collector) open() (err error) {
 	if err := unix.Flock(c.control, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return err
 	}
-	_ = unix.FcntlFlock(uintptr(c.control), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}) // without it the store cannot replace this collector
+	_ = unix.FcntlFlock(uintptr(c.control), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}) // this lock reveals the pid, which the store needs to replace the collector
 	if c.epollFD, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (c *collector) run(ctx context.Context) error {
 			sleep.For(ctx, batchDelay)
 		}
 		if !store && len(c.sources) == 0 {
-			store = c.readControl() // a new store sends no event until it writes
+			store = c.readControl() // a new store may have opened the pipe, which causes no epoll event
 		}
 	}
 	return nil
@@ -199,14 +199,14 @@ func (c *collector) add(id workload.CopyID) {
 		}
 		src.inode = st.Ino
 		c.sources[int32(src.fd)], c.pipes[st.Ino] = src, true
-		// A pipe that had no writer when it was opened reports no hang-up, so look for its end.
+		// epoll reports no hang-up for a pipe that had no writer when it was opened. Drain the pipe now to detect that case.
 		for i := 0; i <= largestPipe/chunkBytes && c.drain(src) > 0; i++ {
 		}
 	}
 }
 
 func (c *collector) remove(src *source) {
-	c.send(src, src.lines.expire(time.Now().Add(journalWindow)))
+	c.queueForJournal(src, src.lines.expire(time.Now().Add(journalWindow)))
 	_ = unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_DEL, src.fd, nil) // a fork may share the descriptor for a moment
 	unix.Close(src.fd)
 	delete(c.sources, int32(src.fd))
@@ -228,7 +228,7 @@ func (c *collector) drain(src *source) int {
 		src.noWriter = vacant
 		event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(src.fd)}
 		if vacant {
-			event.Events |= unix.EPOLLET // or the hang-up is reported without end
+			event.Events |= unix.EPOLLET // level-triggered epoll would report the hang-up endlessly
 		}
 		_ = unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_MOD, src.fd, &event) // it cannot fail for a watched descriptor
 	}
@@ -237,12 +237,12 @@ func (c *collector) drain(src *source) int {
 	if src.unit != "" {
 		messages = src.lines.feed(c.buf[:n], time.Now())
 	}
-	c.send(src, messages)
+	c.queueForJournal(src, messages)
 	return n
 }
 
-// send queues messages of a source for the journal, and notes whether revisit must check the source later.
-func (c *collector) send(src *source, messages []string) {
+// queueForJournal queues messages of a source for the journal, and notes whether revisit must check the source later.
+func (c *collector) queueForJournal(src *source, messages []string) {
 	if len(messages) > 0 && !c.journal.add(journalBatch{src.id, src.name, src.unit, messages}) {
 		src.lines.skipped += len(messages)
 	}
@@ -260,7 +260,7 @@ func (c *collector) revisit() {
 	c.visited = now
 	for _, src := range slices.Collect(maps.Keys(c.waiting)) {
 		if due := src.lines.due(); !due.IsZero() && !now.Before(due) {
-			c.send(src, src.lines.expire(now))
+			c.queueForJournal(src, src.lines.expire(now))
 		}
 		if src.noWriter {
 			c.drain(src)

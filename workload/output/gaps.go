@@ -16,8 +16,8 @@ type Gaps struct {
 }
 
 type gapState struct {
-	inLine bool // the last line has not ended
-	inGap  bool // the last chunk ended within a gap
+	inLine bool // the output so far ends in an unfinished line
+	inGap  bool // the previous chunk ended within a run of zero bytes
 }
 
 // Mark returns the data of a chunk, with each run of zero bytes replaced by a line that reports lost output. The result

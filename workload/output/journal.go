@@ -13,14 +13,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// unitLink is a symbolic link in a copy's directory to the file of its systemd unit. The collector
-// sends the output of a copy that has one to the journal too.
+// unitLink is the name of a symlink in a copy's output directory that points to the copy's systemd unit file. If it exists,
+// the collector also sends the copy's output to the journal.
 const unitLink = ".unit"
 
 // Limits on the output that is forwarded to the systemd journal. The first three are journald's defaults for a service.
 const (
 	journalLineBytes     = 48 << 10
-	journalBurst         = 10_000 // lines of a stream in journalWindow
+	journalBurst         = 10_000 // most lines that one stream may send in each journalWindow
 	journalWindow        = 30 * time.Second
 	journalLineWait      = time.Second // how long to wait for the end of an unfinished line
 	maxJournalQueueBytes = 8 << 20     // bytes that wait for journald
@@ -42,7 +42,7 @@ type journalLines struct {
 	partial   []byte    // the unfinished last line
 	since     time.Time // when the unfinished line began
 	windowEnd time.Time // when the current rate-limit window ends
-	sent      int       // in this window
+	sent      int       // lines sent in the current rate-limit window
 	skipped   int
 }
 
@@ -108,7 +108,8 @@ func (j *journalLines) due() time.Time {
 	return time.Time{}
 }
 
-// expire returns the unfinished line, and the note on skipped lines if their window has ended.
+// expire returns the pending journal messages: the unfinished last line and, if the rate-limit window has ended, a notice of
+// how many lines were skipped.
 func (j *journalLines) expire(now time.Time) []string {
 	messages := j.finishLine(j.nextWindow(now))
 	j.partial = nil
@@ -129,8 +130,8 @@ func (b journalBatch) bytes() (n int) {
 	return n
 }
 
-// send writes the batch to journald. With OBJECT_SYSTEMD_UNIT from root, journalctl -u and
-// systemctl status show it with the copy's unit.
+// send writes the batch to journald. If the sender is root, the field OBJECT_SYSTEMD_UNIT makes journalctl -u and systemctl
+// status show the messages under the copy's unit.
 func (b journalBatch) send() {
 	fields := map[string]string{
 		"SYSLOG_IDENTIFIER": b.id.App, "OBJECT_SYSTEMD_UNIT": b.unit,
@@ -148,7 +149,7 @@ type journalQueue struct {
 	mu      sync.Mutex
 	batches []journalBatch
 	bytes   int
-	idle    chan struct{} // closed when the goroutine ends; nil: none runs
+	idle    chan struct{} // closed when the sending goroutine ends; nil if it is not running
 }
 
 // add queues a batch. It drops the batch and returns false if the queue is full.

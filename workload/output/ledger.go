@@ -11,16 +11,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// The ledger's files in a copy's output directory: the order in which the copy wrote to stdout and stderr, and its
-// starts. Releases that do not know these files leave them alone.
+// Files in a copy's output directory. orderFile records the order in which the copy wrote to stdout and stderr, and runsFile
+// records the copy's starts. Releases that do not know these files leave them alone.
 const (
 	orderFile = "order.log"
 	runsFile  = "starts.log"
 )
 
 const (
-	markMergeWindow   = 100 * time.Millisecond // output of one stream within this time shares one mark
-	maxOrderedBytes   = 64 << 10               // most new output that is read to order its lines
+	markMergeWindow   = 100 * time.Millisecond // writes to one stream within this time are recorded as one position mark
+	maxOrderedBytes   = 64 << 10               // limit on the new output that is read to interleave its lines
 	maxPendingMarks   = 1 << 14                // marks kept in memory until the next flush
 	recentEndWindow   = 5 * time.Second
 	maxOrderFileBytes = 1 << 20   // size of orderFile above which old marks are thinned out
@@ -36,26 +36,26 @@ type ledger struct {
 	id         workload.CopyID
 	dir        string // absolute
 	streams    [len(streamNames)]*stream
-	watches    [len(streamNames)]int32 // inotify watch descriptors; guarded by ledgerSet.mu, like the next two
+	watches    [len(streamNames)]int32 // inotify watch descriptors; ledgerSet.mu guards them, watched and busyChecks
 	watched    bool
 	busyChecks int // consecutive checks that found much new output
 
 	diskMu sync.Mutex
-	size   int64 // of orderFile
+	size   int64 // size of orderFile, in bytes
 
 	mu          sync.Mutex
-	loaded      bool // last and run have been loaded from the files
+	loaded      bool // the latest mark and the latest start have been read from disk
 	last        mark
-	grew        int           // the stream that grew in the last mark; -1 if both did, or the mark is on disk
+	grew        int           // index of the stream that grew in the last mark; -1 if both did, or after a flush
 	since       time.Time     // when the last mark was added
-	marks       []mark        // not yet written to disk
-	runs        []startRecord // not yet written to disk
-	run         startRecord   // the last start
-	boundary    mark          // where the next start begins, if hasBoundary
+	marks       []mark        // position marks that are not yet written to disk
+	runs        []startRecord // start records that are not yet written to disk
+	run         startRecord   // record of the copy's latest start
+	boundary    mark          // output position at which the copy's next start begins; valid if hasBoundary
 	hasBoundary bool
-	endedUntil  Cursor // end of the last run that has ended
+	endedUntil  Cursor // where the output of the most recently exited run ends
 	endedAt     time.Time
-	endedFrom   Cursor // where that run began
+	endedFrom   Cursor // where the output of the most recently exited run begins
 }
 
 func newLedger(s *Store, id workload.CopyID) *ledger {
@@ -66,12 +66,12 @@ func newLedger(s *Store, id workload.CopyID) *ledger {
 	return l
 }
 
-// streamEnds returns the current end of both streams, and when each was last written. A stream that is rotating keeps
-// its position from was.
+// streamEnds returns the current end positions of stdout and stderr, and when each was last written. For a stream that is
+// being rotated, it returns the position in the given cursor.
 func streamEnds(streams [len(streamNames)]*stream, was Cursor) (to Cursor, wrote [len(streamNames)]time.Time) {
 	to = was
 	for i, st := range streams {
-		pos, at, err := st.tryEnd()
+		pos, at, err := st.tryEndPosition()
 		if err == nil {
 			to.setOffset(i, pos)
 			wrote[i] = at
@@ -110,13 +110,13 @@ func (l *ledger) load() {
 
 // update records the growth of the streams, and returns it in bytes.
 func (l *ledger) update() (grown int64) {
-	return l.updateInTurns(nil, func() []int { return nil })
+	return l.updateWithWriteOrder(nil, func() []int { return nil })
 }
 
-// updateInTurns records the growth of the streams, and returns it in bytes. turns lists the streams in the order in
-// which they were written. The copy may write while the sizes are read, so they are read again if latest returns more
-// turns.
-func (l *ledger) updateInTurns(turns []int, latest func() []int) (grown int64) {
+// updateWithWriteOrder records how much stdout and stderr have grown, and returns the total in bytes. turns lists stream indexes in
+// the order of the copy's writes, and the function latest returns an up-to-date list. If the list has grown while the sizes
+// were read, they are read again.
+func (l *ledger) updateWithWriteOrder(turns []int, latest func() []int) (grown int64) {
 	l.load()
 	var from, to Cursor
 	var wrote [len(streamNames)]time.Time
@@ -140,7 +140,7 @@ func (l *ledger) updateInTurns(turns []int, latest func() []int) (grown int64) {
 		return 0
 	}
 
-	// If the streams alternated, their new text is needed to assign lines to turns.
+	// If the copy alternated between stdout and stderr, the new text is needed to match its lines to those writes.
 	g := streamGrowth{from: from, to: to, wrote: wrote, turns: turns}
 	if len(turns) > 2 && to.sum()-from.sum() <= maxOrderedBytes {
 		for i, st := range l.streams {
@@ -187,7 +187,7 @@ func (l *ledger) add(m mark) {
 		l.marks = append(l.marks, m)
 		return
 	}
-	l.marks[len(l.marks)-1] = m // the disk does not keep up
+	l.marks[len(l.marks)-1] = m // the disk does not keep up: overwrite the newest pending mark
 }
 
 // forgetTruncated drops the marks of output that is gone because the copy has truncated its
@@ -196,7 +196,7 @@ func (l *ledger) forgetTruncated(to Cursor) {
 	l.diskMu.Lock()
 	defer l.diskMu.Unlock()
 	_ = os.Remove(filepath.Join(l.dir, orderFile)) // a missing file is fine
-	_ = l.clampRuns(to)                            // at worst output counts as that of an earlier start
+	_ = l.clampStartPositions(to)                  // on failure, some output is at worst attributed to an earlier start
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.size, l.marks, l.last.at, l.grew = 0, nil, to, -1
@@ -204,13 +204,13 @@ func (l *ledger) forgetTruncated(to Cursor) {
 	l.boundary.at = l.boundary.at.atMost(to)
 }
 
-// recordOpen records that a start may follow, so that later output belongs to that start.
+// recordOpen records that the copy's output was opened for a new start, so that later output is attributed to that start.
 func (l *ledger) recordOpen() {
 	l.load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.hasBoundary {
-		l.setBoundary()
+		l.markNextStartPosition()
 	}
 }
 
@@ -218,7 +218,7 @@ func (l *ledger) recordOpen() {
 func (l *ledger) recordEnd(exit string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.setBoundary()
+	l.markNextStartPosition()
 	l.endedUntil, l.endedAt, l.endedFrom = l.boundary.at, l.boundary.when, l.run.at
 	if l.run.start > 0 && l.run.Exit == "" {
 		l.run.End = End{Exit: exit, Ended: l.boundary.when}
@@ -226,8 +226,8 @@ func (l *ledger) recordEnd(exit string) {
 	}
 }
 
-// setBoundary makes the current end of the output the place where the next start begins. The caller holds mu.
-func (l *ledger) setBoundary() {
+// markNextStartPosition makes the current end of the output the place where the next start begins. The caller holds mu.
+func (l *ledger) markNextStartPosition() {
 	to, _ := streamEnds(l.streams, l.last.at)
 	l.boundary, l.hasBoundary = mark{to, time.Now()}, true
 }
@@ -237,15 +237,15 @@ func (l *ledger) recordStart(start int, version string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.hasBoundary {
-		l.setBoundary()
+		l.markNextStartPosition()
 	}
 	r := startRecord{mark: mark{l.boundary.at.atLeast(l.run.at), time.Now()}, start: start, version: version}
 	l.hasBoundary, l.run, l.runs = false, r, append(l.runs, r)
 }
 
-// lastRun returns the range of the output of the run that has just ended, or else
+// lastRunOutputRange returns the range of the output of the run that has just ended, or else
 // of the current run.
-func (l *ledger) lastRun() (from, to Cursor) {
+func (l *ledger) lastRunOutputRange() (from, to Cursor) {
 	l.load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -287,7 +287,7 @@ func (l *ledger) flush() error {
 	}
 	size, orderErr := appendLines(filepath.Join(l.dir, orderFile), b)
 	if l.size = size; l.size > maxOrderFileBytes {
-		orderErr = errors.Join(orderErr, l.thinMarks())
+		orderErr = errors.Join(orderErr, l.compactOrderFile())
 	}
 	if errors.Is(orderErr, fs.ErrNotExist) { // the copy has just been purged
 		orderErr = nil

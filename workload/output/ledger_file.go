@@ -52,12 +52,12 @@ func readTail(path string) (runs []startRecord, size int64) {
 		return nil, 0
 	}
 	from := max(0, info.Size()-4096)
-	return parseRuns(readLinesAt(f, from, 4096)), info.Size()
+	return parseLedgerLines(readLinesAt(f, from, 4096)), info.Size()
 }
 
 // readLinesAt reads about size bytes of whole lines, beginning with the first line that starts at or after from.
 func readLinesAt(f io.ReaderAt, from int64, size int) []byte {
-	begin := max(from-1, 0) // a newline before from shows that a line begins there
+	begin := max(from-1, 0) // read one byte earlier, to see whether a line begins exactly at the offset
 	buf := make([]byte, size+1)
 	n, err := f.ReadAt(buf, begin)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -70,8 +70,8 @@ func readLinesAt(f io.ReaderAt, from int64, size int) []byte {
 	return buf[:bytes.LastIndexByte(buf, '\n')+1]
 }
 
-// marksAfter returns the first block of marks in a ledger file for which before is false. It uses a binary search, so
-// before must be true only for a prefix of the marks.
+// marksAfter skips the marks in a ledger file for which the function before returns true, and returns about one file block
+// of the marks that follow. It uses a binary search, so the skipped marks must all be at the beginning.
 func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	f, err := openLedger(path, os.O_RDONLY)
 	if err != nil {
@@ -85,11 +85,11 @@ func marksAfter(path string, before func(mark) bool) (marks []mark) {
 
 	blocks := int((info.Size() + blockBytes - 1) / blockBytes)
 	block := sort.Search(blocks, func(i int) bool {
-		runs := parseRuns(readLinesAt(f, int64(i)*blockBytes, 256))
+		runs := parseLedgerLines(readLinesAt(f, int64(i)*blockBytes, 256))
 		return len(runs) == 0 || !before(runs[0].mark)
 	})
 	for block = max(block-1, 0); block < blocks && len(marks) == 0; block++ {
-		for _, r := range parseRuns(readLinesAt(f, int64(block)*blockBytes, blockBytes+256)) {
+		for _, r := range parseLedgerLines(readLinesAt(f, int64(block)*blockBytes, blockBytes+256)) {
 			if !before(r.mark) {
 				marks = append(marks, r.mark)
 			}
@@ -98,18 +98,18 @@ func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	return marks
 }
 
-// thinMarks shrinks orderFile. It drops the marks of deleted output, and every other mark of the older half, so that the
+// compactOrderFile shrinks orderFile. It drops the marks of deleted output, and every other mark of the older half, so that the
 // order of old output becomes coarser.
-func (l *ledger) thinMarks() error {
+func (l *ledger) compactOrderFile() error {
 	path := filepath.Join(l.dir, orderFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
 
-	oldest := l.oldest()
+	oldest := l.oldestKeptPosition()
 	var marks []mark
-	for _, r := range parseRuns(b) {
+	for _, r := range parseLedgerLines(b) {
 		if r.at.atMost(oldest) != r.at { // skip marks that precede the kept output of both streams
 			marks = append(marks, r.mark)
 		}
@@ -129,7 +129,7 @@ func (l *ledger) thinMarks() error {
 func (l *ledger) dropOldRuns() error {
 	path := filepath.Join(l.dir, runsFile)
 	b, err := os.ReadFile(path)
-	runs := parseRuns(b)
+	runs := parseLedgerLines(b)
 	if err != nil || len(runs) <= keptRuns {
 		return err
 	}
@@ -140,14 +140,14 @@ func (l *ledger) dropOldRuns() error {
 	return replaceFile(path, out)
 }
 
-// clampRuns rewrites runsFile so that no start begins after the position to.
-func (l *ledger) clampRuns(to Cursor) error {
+// clampStartPositions rewrites runsFile so that the output position of every recorded start is at most the given cursor.
+func (l *ledger) clampStartPositions(to Cursor) error {
 	path := filepath.Join(l.dir, runsFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	runs := parseRuns(b)
+	runs := parseLedgerLines(b)
 	if n := len(runs); n == 0 || runs[n-1].at.atMost(to) == runs[n-1].at {
 		return nil
 	}
@@ -166,8 +166,8 @@ func replaceFile(path string, b []byte) error {
 	return os.Rename(path+".tmp", path)
 }
 
-// oldest returns the position of the oldest output that is still kept.
-func (l *ledger) oldest() (c Cursor) {
+// oldestKeptPosition returns the position of the oldest output that is still kept.
+func (l *ledger) oldestKeptPosition() (c Cursor) {
 	for i, st := range l.streams {
 		if _, at, err := st.readAt(nil, 0); err == nil {
 			c.setOffset(i, at)

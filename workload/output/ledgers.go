@@ -12,11 +12,11 @@ import (
 // ledgerSet has the ledger of each tracked copy, and updates it as the copy writes.
 type ledgerSet struct {
 	log     *slog.Logger
-	watcher *watcher // nil: the streams are polled once a second
+	watcher *watcher // nil without inotify; the streams are then polled once a second
 
 	mu      sync.Mutex
 	byCopy  map[workload.CopyID]*ledger
-	writers map[int32]watchedStream // by watch descriptor
+	writers map[int32]watchedStream // watched streams, by inotify watch descriptor
 }
 
 func newLedgerSet(log *slog.Logger) *ledgerSet {

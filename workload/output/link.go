@@ -22,14 +22,15 @@ import (
 // the name of a copy for each pair of pipes that it opens, and empty lines to see whether the collector reads.
 const controlPipe = ".collector.pipe"
 
-// How long a collector may take to open the control pipe or to end, and how many starts may fail
-// before the store collects by itself.
+// collectorTimeout is how long a collector process may take to open the control pipe, or to exit. collectorTries is how many
+// of its starts may fail before the store collects the output itself.
 const (
 	collectorTimeout = 3 * time.Second
 	collectorTries   = 3
 )
 
-// pingTicks is the number of intervals within which the collector must read a line.
+// pingTicks is the time between two pings, in units of Config.Interval. A collector that has not read one ping by the next
+// is replaced.
 const pingTicks = 10
 
 // emptyLine is the byte that a ping sends. It is a global, because with vmsplice the pipe refers to this memory until
@@ -42,14 +43,14 @@ type collectorLink struct {
 
 	mu      sync.Mutex
 	control *os.File // a write end of controlPipe; nil: not open yet
-	sent    int64    // bytes written to it
-	pinged  int64    // the value of sent at the last ping
+	sent    int64    // total bytes written to the control pipe
+	pinged  int64    // total bytes written up to and including the last ping
 	missed  bool     // a line was dropped because the pipe was full
 	closed  bool
 }
 
-// connect opens the control pipe if it is not open yet, or always if reopen is set. The collector ends when this end and
-// all pipes of copies are closed.
+// connect opens the write end of the control pipe if it is not open yet, or always if reopen is set. The collector exits
+// once this write end and the pipes of all copies are closed.
 func (l *collectorLink) connect(reopen bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +66,7 @@ func (l *collectorLink) connect(reopen bool) error {
 		return err
 	}
 	defer dir.Close()
-	reader, err := openPipe(dir, controlPipe, os.O_RDONLY) // without a reader the next open fails
+	reader, err := openPipe(dir, controlPipe, os.O_RDONLY) // opening the write end below fails unless the pipe has a reader
 	if err != nil {
 		return err
 	}
@@ -103,8 +104,8 @@ func (l *collectorLink) openPipes(dir *os.File, id workload.CopyID) (both [len(s
 	if err := l.connect(false); err != nil {
 		return both, err
 	}
-	both, err = openBoth(func(name string) (*os.File, error) {
-		file, err := openKind(dir, liveFileName(name), os.O_WRONLY|os.O_CREATE, 0)
+	both, err = openStdoutAndStderr(func(name string) (*os.File, error) {
+		file, err := openExpectingType(dir, liveFileName(name), os.O_WRONLY|os.O_CREATE, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -139,7 +140,7 @@ func (l *collectorLink) isRunning() (runs bool) {
 func (l *collectorLink) ping() (answered bool) {
 	l.withControlPipe(func(fd int) {
 		answered = !l.missed && l.sent-unreadBytes(fd) >= l.pinged
-		// A write would change the pipe's time of modification, and keep an idle disk busy.
+		// Use vmsplice, because write(2) would update the pipe's modification time and keep an idle disk busy.
 		if n, err := unix.Vmsplice(fd, []unix.Iovec{{Base: &emptyLine, Len: 1}}, unix.SPLICE_F_NONBLOCK); err == nil {
 			l.sent += int64(n)
 		} else {

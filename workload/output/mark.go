@@ -13,10 +13,11 @@ import (
 // read as stdout, then stderr; marks are placed so that this matches the real order as closely as it is known.
 type mark struct {
 	at   Cursor
-	when time.Time // to the millisecond
+	when time.Time // time of these positions, with millisecond precision
 }
 
-// startRecord describes one start of a copy. Its output reaches from its mark to that of the next start.
+// startRecord describes one start of a copy. The embedded mark is the position at which its output begins; that output ends
+// where the next start's begins.
 type startRecord struct {
 	mark
 	start   int // 1 for the first start after the copy was placed, then counting restarts
@@ -77,8 +78,8 @@ func (r startRecord) appendTo(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// parseRun parses a line of orderFile or runsFile. It reports false for a damaged line.
-func parseRun(line string) (r startRecord, ok bool) {
+// parseLedgerLine parses a line of orderFile or runsFile. It reports false for a damaged line.
+func parseLedgerLine(line string) (r startRecord, ok bool) {
 	fields := strings.Fields(line)
 	if len(fields) < 3 {
 		return startRecord{}, false
@@ -109,12 +110,12 @@ func parseRun(line string) (r startRecord, ok bool) {
 	return r, true
 }
 
-// parseRuns parses the lines of a ledger file, and leaves out those that are damaged or whose position goes backwards. A
+// parseLedgerLines parses the lines of a ledger file, and leaves out those that are damaged or whose position goes backwards. A
 // line that repeats a start and adds its end replaces the line before it.
-func parseRuns(b []byte) (runs []startRecord) {
+func parseLedgerLines(b []byte) (runs []startRecord) {
 	var last Cursor
 	for line := range strings.Lines(string(b)) {
-		if r, ok := parseRun(line); ok && strings.HasSuffix(line, "\n") && r.at.atLeast(last) == r.at {
+		if r, ok := parseLedgerLine(line); ok && strings.HasSuffix(line, "\n") && r.at.atLeast(last) == r.at {
 			if n := len(runs) - 1; n >= 0 && r.Exit != "" && runs[n].Exit == "" && runs[n].start == r.start && runs[n].when.Equal(r.when) {
 				runs = runs[:n]
 			}
@@ -127,13 +128,13 @@ func parseRuns(b []byte) (runs []startRecord) {
 // streamGrowth is the change of both streams between two checks.
 type streamGrowth struct {
 	from, to Cursor
-	wrote    [2]time.Time // when each was last written
-	turns    []int        // streams in the order in which they were written, where that is known
-	text     [2][]byte    // the new output, if there are more than two turns
+	wrote    [2]time.Time // time of the last write to stdout and to stderr
+	turns    []int        // stream indexes in the order of the copy's writes, if that is known
+	text     [2][]byte    // new output of each stream; read only if the streams alternated
 }
 
-// marks returns the marks that put the new output in order. If the streams alternated, each turn is assumed to be one
-// line (see marksByTurns). Otherwise the stream that was written first comes first.
+// marks returns the position marks that put the new output in order. If the copy alternated between stdout and stderr, it is
+// assumed to have switched after each line (see interleaveLines). Otherwise the stream that was written first comes first.
 func (g streamGrowth) marks(now time.Time) []mark {
 	now = now.Truncate(time.Millisecond)
 	at := func(t time.Time) time.Time {
@@ -153,7 +154,7 @@ func (g streamGrowth) marks(now time.Time) []mark {
 	}
 
 	if len(g.turns) > 2 && g.text[0] != nil && g.text[1] != nil {
-		return g.marksByTurns(now)
+		return g.interleaveLines(now)
 	}
 
 	first := 0
@@ -169,10 +170,11 @@ func (g streamGrowth) marks(now time.Time) []mark {
 	return []mark{{Cursor{g.from.Stdout, g.to.Stderr}, at(g.wrote[1])}, {g.to, at(g.wrote[0])}}
 }
 
-// marksByTurns assigns one line to each turn, from the last turn backwards. A stream's first turn gets all its remaining
-// lines, since earlier writes may not have been observed.
-func (g streamGrowth) marksByTurns(now time.Time) (out []mark) {
-	left := [2]int{} // turns that each stream still has
+// interleaveLines interleaves the new lines of stdout and stderr. A turn is a series of writes to one stream. Going backwards,
+// each turn gets one line. A stream's first turn gets all its remaining lines, since earlier writes may not have been
+// observed.
+func (g streamGrowth) interleaveLines(now time.Time) (out []mark) {
+	left := [2]int{} // number of entries of g.turns still to handle, for each stream
 	for _, i := range g.turns {
 		left[i]++
 	}

@@ -24,14 +24,14 @@ func openat(dir *os.File, name string, flag int, perm uint32) (*os.File, error) 
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// openDir opens a directory below root. With O_NONBLOCK, package os does not switch the mode
-// of the descriptor twice to find out that it cannot be polled.
+// openDir opens a directory below root. O_NONBLOCK saves system calls: without it, package os sets that flag, finds that a
+// directory cannot be polled, and clears the flag again.
 func openDir(root *os.Root, name string) (*os.File, error) {
 	return root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
 }
 
-// openKind opens name in dir as openat does, and fails unless the file has the given type: regular (0) or named pipe.
-func openKind(dir *os.File, name string, flag int, kind fs.FileMode) (*os.File, error) {
+// openExpectingType opens name in dir as openat does, and fails unless the file has the given type: regular (0) or named pipe.
+func openExpectingType(dir *os.File, name string, flag int, kind fs.FileMode) (*os.File, error) {
 	f, err := openat(dir, name, flag, 0o600)
 	if err != nil {
 		return nil, err

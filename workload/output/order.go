@@ -9,9 +9,9 @@ import (
 
 // writeOrder gives a reader the order in which a copy wrote to stdout and stderr, as a sequence of marks.
 type writeOrder struct {
-	path    string // of the file of marks
+	path    string // path of the copy's orderFile
 	ledger  *ledger
-	watched bool // inotify events put new output in order
+	watched bool // inotify watches the copy, so the order of new output will be recorded
 	streams [len(streamNames)]*stream
 	marks   []mark        // loaded marks that the reader has not passed yet
 	runs    []startRecord // all recorded starts
@@ -30,8 +30,8 @@ func (s *Store) orderOf(id workload.CopyID, streams [len(streamNames)]*stream) *
 	return o
 }
 
-// next returns the first mark after the position at. If none is recorded, it derives one from the file sizes, unless
-// waits is set and the inotify watcher will record one.
+// next returns the first mark after the given position. If none is recorded, it derives one from the file sizes. If waits is
+// set and inotify watches the copy, it returns false instead, because an exact mark will be recorded.
 func (o *writeOrder) next(at Cursor, waits bool) (m mark, ok bool) {
 	for read := false; ; read = true {
 		for len(o.marks) > 0 && o.marks[0].at.atMost(at) == o.marks[0].at {

@@ -72,7 +72,7 @@ func TestWritesDuringAnUpdate(t *testing.T) {
 		fmt.Fprintln(errs, "e")
 	}
 	all := slices.Repeat([]int{0, 1}, 4)
-	l.updateInTurns(all[:3], func() []int { return all })
+	l.updateWithWriteOrder(all[:3], func() []int { return all })
 	if got, _ := merged(t, s, web, ReadOptions{}); got != strings.Repeat("o\ne\n", 4) {
 		t.Errorf("read %q", got)
 	}

@@ -5,8 +5,8 @@
 // A store without a collector gives copies the files themselves, opened for appending, and limits their size by
 // copy-and-truncate. It does the same for copies that an earlier release has started.
 //
-// Beside the files the store notes in which order the two grow, and where each start of the copy
-// begins (see DESIGN.md). Both drivers share it.
+// The store also records the order of a copy's writes to stdout and stderr, and where the output of each start begins (see
+// DESIGN.md). The process driver and the systemd driver both use this package.
 package output
 
 import (
@@ -37,7 +37,8 @@ const (
 
 var streamNames = [...]string{Stdout, Stderr}
 
-// rewatchBelowBytes is the output per second below which inotify watches a copy again that had written too much.
+// rewatchBelowBytes is a rate in bytes per second. A copy that lost its inotify watch for writing too much is watched again
+// once it writes less than this.
 const rewatchBelowBytes = 1 << 20
 
 // Config says where output is kept and how much of it.
@@ -45,7 +46,7 @@ type Config struct {
 	Dir      string        // made with mode 0700 if it does not exist
 	MaxBytes int64         // size at which a file rotates; default 10 MiB
 	Keep     int           // files per stream, including the one being written; at least 2, default 3
-	Interval time.Duration // between checks of the sizes; default 1s
+	Interval time.Duration // time between two checks of the file sizes; default 1s
 	Logger   *slog.Logger  // default: none
 	// StartCollector starts a process that outlives the caller and runs Collect with the same Dir,
 	// MaxBytes and Keep. Nil: copies write to files.
@@ -84,10 +85,10 @@ type Store struct {
 	collector *collectorLink
 
 	tracking sync.Mutex               // held while a copy becomes tracked or released; taken before mu
-	released map[workload.CopyID]bool // tracked until their pipes are empty
+	released map[workload.CopyID]bool // released copies, which stay tracked until their pipes are empty
 
 	mu      sync.Mutex
-	streams map[streamKey]*stream // those that this agent process has used
+	streams map[streamKey]*stream // output streams that this agent process has used
 	first   sync.Once
 	used    chan struct{} // closed when the first stream is created
 }
@@ -130,13 +131,13 @@ func (s *Store) Close() error {
 	return s.root.Close()
 }
 
-// slowTicks is the number of intervals between the extra checks for rare cases: missed inotify events, and copies that
-// bypass their pipes.
+// slowTicks is the period, in units of Config.Interval, of the extra checks for rare cases: missed inotify events, and
+// copies that bypass their pipes.
 const slowTicks = 5
 
 // Run keeps a collector running, limits the size of the files, and records in which order copies write, until ctx ends.
 func (s *Store) Run(ctx context.Context) error {
-	select { // nothing grows before the first copy has its files
+	select { // there is nothing to do until the output of a copy is opened
 	case <-ctx.Done():
 		return nil
 	case <-s.used:
@@ -171,9 +172,9 @@ type Owner struct {
 // Self is the Owner that leaves the files to the agent's own user.
 var Self = Owner{UID: -1, GID: -1}
 
-// Open returns stdout and stderr for a new start of a copy. The caller closes them. They are pipes that are also open
-// for reading, so that a copy never gets SIGPIPE. Without a collector, or on a file system without pipes, they are the
-// log files themselves, with own as their owner.
+// Open returns stdout and stderr for a new start of a copy. The caller closes them. They are pipes that are also open for
+// reading, so that a copy never gets SIGPIPE. Without a collector, or on a file system without pipes, they are the log files
+// themselves, which then get the given Owner.
 func (s *Store) Open(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
 	return s.open(id, own, s.cfg.StartCollector != nil)
 }
@@ -200,7 +201,7 @@ func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr 
 		}
 	}
 	if !piped || err != nil {
-		if both, err = openBoth(func(name string) (*os.File, error) { return openLive(dir, name, own) }); err != nil {
+		if both, err = openStdoutAndStderr(func(name string) (*os.File, error) { return openCurrentLogFile(dir, name, own) }); err != nil {
 			return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
 		}
 	}
@@ -209,8 +210,8 @@ func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr 
 	return both[0], both[1], nil
 }
 
-// openBoth opens both streams, or none.
-func openBoth(open func(name string) (*os.File, error)) (both [len(streamNames)]*os.File, err error) {
+// openStdoutAndStderr opens both streams, or none.
+func openStdoutAndStderr(open func(name string) (*os.File, error)) (both [len(streamNames)]*os.File, err error) {
 	if both[0], err = open(Stdout); err != nil {
 		return both, err
 	}
@@ -312,10 +313,10 @@ func dirOf(id workload.CopyID) string { return filepath.Join(id.App, strconv.Ito
 
 func liveFileName(name string) string { return name + ".log" }
 
-// openLive opens the current log file of a stream, for a copy that writes to it directly.
-func openLive(dir *os.File, name string, own Owner) (*os.File, error) {
-	_ = unix.Unlinkat(int(dir.Fd()), pipeName(name), 0) // readers would take a pipe as a sign that the copy writes there
-	f, err := openKind(dir, liveFileName(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0)
+// openCurrentLogFile opens the current log file of a stream, for a copy that writes to it directly.
+func openCurrentLogFile(dir *os.File, name string, own Owner) (*os.File, error) {
+	_ = unix.Unlinkat(int(dir.Fd()), pipeName(name), 0) // a leftover pipe would make readers assume that the copy writes to it
+	f, err := openExpectingType(dir, liveFileName(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0)
 	if err != nil || own == Self {
 		return f, err
 	}

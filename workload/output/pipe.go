@@ -20,7 +20,7 @@ func openPipe(dir *os.File, name string, flag int) (*os.File, error) {
 	if err := unix.Mkfifoat(int(dir.Fd()), name, 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, &fs.PathError{Op: "mkfifo", Path: filepath.Join(dir.Name(), name), Err: err}
 	}
-	f, err := openKind(dir, name, flag, fs.ModeNamedPipe)
+	f, err := openExpectingType(dir, name, flag, fs.ModeNamedPipe)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func withFD(f *os.File, do func(fd int)) bool {
 
 // unreadBytes returns the number of bytes in a pipe.
 func unreadBytes(fd int) int64 {
-	n, _ := unix.IoctlGetUint32(fd, unix.TIOCINQ) // not a pipe: 0
+	n, _ := unix.IoctlGetUint32(fd, unix.TIOCINQ) // yields 0 if fd is not a pipe
 	return int64(n)
 }
 

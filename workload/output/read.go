@@ -12,12 +12,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Limits of reads: the size of a chunk, and how far back the search for the last lines looks at first and at most.
+// Limits of reads: the size of a chunk, and the initial and maximum number of bytes that are searched for the last lines.
 const (
 	chunkBytes     = 64 << 10
 	firstTailBytes = 8 << 10
 	maxTailBytes   = 1 << 20
-	lastRunBytes   = 32 << 10 // read from the end of each stream, to find out why a copy has ended
+	lastRunBytes   = 32 << 10 // bytes read from the end of each stream to find out why a copy has exited
 	followEvery    = 100 * time.Millisecond
 )
 
@@ -36,16 +36,16 @@ type Chunk struct {
 	Next    Cursor // the position after this chunk, at which to continue
 	Time    time.Time
 	Start   int       // the copy's start number: 1 when placed, then counting restarts; 0 if unknown
-	Version string    // of the copy at that start; empty: not known
-	Began   time.Time // when that start began
-	End               // how that start ended
+	Version string    // version of the copy that wrote the chunk; empty if unknown
+	Began   time.Time // when the process that wrote the chunk was started
+	End               // how and when the process that wrote the chunk ended
 }
 
 // ReadOptions selects the output that Read returns. Without Tail and Since, reading begins at From; the zero From is the
 // oldest byte kept.
 type ReadOptions struct {
 	From    Cursor
-	Until   *Cursor   // nil: the end
+	Until   *Cursor   // position at which to stop; nil means the end of the output
 	Since   time.Time // only output from this time on
 	Version string    // only output of this version of the copy
 	Tail    int       // only the last lines (within the last MiB of each stream)
@@ -80,7 +80,7 @@ func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, f
 	}
 }
 
-// LastRun returns the last output of a copy: that of the start that has just ended, or else of the current one.
+// LastRun returns the last output of the copy's process that has just exited, or else of its current process.
 func (s *Store) LastRun(id workload.CopyID) (string, error) {
 	var last []byte
 	r := s.newReader(id, ReadOptions{}, func(c Chunk) error {
@@ -89,7 +89,7 @@ func (s *Store) LastRun(id workload.CopyID) (string, error) {
 	})
 	r.refresh()
 	if l := r.order.ledger; l != nil {
-		r.at, r.until = l.lastRun()
+		r.at, r.until = l.lastRunOutputRange()
 	}
 
 	for i, st := range r.order.streams {
@@ -105,8 +105,8 @@ func (s *Store) LastRun(id workload.CopyID) (string, error) {
 	return string(last), nil
 }
 
-// tailPosition returns where the given number of lines before end begins. It looks further back only if lines are long,
-// because it runs right after a restart and must be cheap.
+// tailPosition returns the position that lies the given number of lines before the position end. It reads a small window
+// first and widens it only if needed, because it runs right after a restart and must be cheap.
 func (s *stream) tailPosition(end int64, lines int) int64 {
 	for look := int64(firstTailBytes); ; look = min(8*look, maxTailBytes) {
 		from := max(0, end-look)

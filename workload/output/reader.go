@@ -22,8 +22,8 @@ type reader struct {
 	version       string
 	follow        bool
 	buffers       [len(streamNames)]streamBuffer
-	midLineStream int                     // the stream in the middle of a long line; -1: none
-	held          [len(streamNames)]int64 // end of an unfinished line that was held back once
+	midLineStream int                     // index of the stream whose last chunk ended in mid-line; -1 if none
+	held          [len(streamNames)]int64 // by stream: end position of an unfinished line that has already waited one poll
 }
 
 func (s *Store) newReader(id workload.CopyID, opt ReadOptions, fn func(Chunk) error) *reader {
@@ -128,7 +128,8 @@ func (r *reader) deliver(c Chunk) error {
 	return r.fn(c)
 }
 
-// runEnd returns where the output of the start that is being read ends.
+// runEnd returns the position at which the output being read ends: the copy's next start, or the reader's limit if that
+// comes first.
 func (r *reader) runEnd() Cursor {
 	if next := r.run + 1; next < len(r.order.runs) {
 		return r.order.runs[next].at.atMost(r.until)
@@ -136,7 +137,8 @@ func (r *reader) runEnd() Cursor {
 	return r.until
 }
 
-// nextLimit returns how far the reader may go before the stream or the start changes, and the mark for that output.
+// nextLimit returns the position up to which the reader can read before it must switch streams or reaches the copy's next
+// start. It also returns the mark that has the time of that output.
 func (r *reader) nextLimit(done [len(streamNames)]bool) (to Cursor, m mark, ok bool) {
 	reached := func(c Cursor) bool {
 		for i := range streamNames {
@@ -172,8 +174,8 @@ func (r *reader) nextLimit(done [len(streamNames)]bool) (to Cursor, m mark, ok b
 	return to, m, true
 }
 
-// pickStream returns the stream to read next: the one in the middle of a line, or else the first that has not reached
-// to. It returns -1 if there is none.
+// pickStream returns the index of the stream to read next: the one in the middle of a line, or else the first that has not
+// reached the given cursor. It returns -1 if there is none.
 func (r *reader) pickStream(to Cursor, done [len(streamNames)]bool) int {
 	if i := r.midLineStream; i >= 0 && !done[i] && r.at.offset(i) < r.runEnd().offset(i) {
 		return i
@@ -186,8 +188,8 @@ func (r *reader) pickStream(to Cursor, done [len(streamNames)]bool) int {
 	return -1
 }
 
-// chunkLength returns how many bytes of data form the next chunk: whole lines that begin before to. When following, an
-// unfinished line is held back for one poll, in case its end arrives.
+// chunkLength returns how many bytes of data form the next chunk of stream i: whole lines that begin before the offset in
+// the parameter to. In follow mode, an unfinished line is held back for one poll, in case its end arrives.
 func (r *reader) chunkLength(i int, data []byte, to, runEnd int64) int {
 	at := r.at.offset(i)
 	if int64(len(data)) > runEnd-at {

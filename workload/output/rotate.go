@@ -63,11 +63,11 @@ func (s *stream) rotate(limit int64, keep int) error {
 	}
 	defer src.Close()
 
-	ps, err := s.pieces()
+	ps, err := s.listRotatedFiles()
 	if err != nil {
 		return err
 	}
-	copyErr := s.copyOut(dir, src, endOfPieces(ps), limit)
+	copyErr := s.copyToRotatedFile(dir, src, endOfRotatedFiles(ps), limit)
 	if err := src.Truncate(0); err != nil {
 		return errors.Join(copyErr, err)
 	}
@@ -77,7 +77,7 @@ func (s *stream) rotate(limit int64, keep int) error {
 	return s.dropOldest(keep)
 }
 
-func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
+func (s *stream) copyToRotatedFile(dir, src *os.File, base, limit int64) error {
 	info, err := src.Stat()
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
 	if _, err := io.Copy(dst, rest); err != nil {
 		return errors.Join(err, s.root.Remove(tmp))
 	}
-	if err := s.root.Rename(tmp, filepath.Join(s.dir, pieceName(s.name, base+from))); err != nil {
+	if err := s.root.Rename(tmp, filepath.Join(s.dir, rotatedFileName(s.name, base+from))); err != nil {
 		return err
 	}
 	// The rename can take long. Copy the output that came meanwhile, just before the
@@ -110,11 +110,11 @@ func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
 
 // rotateByRename rotates a log file that no copy has open, by renaming it and creating an empty one.
 func (f streamFiles) rotateByRename(keep int) error {
-	ps, err := f.pieces()
+	ps, err := f.listRotatedFiles()
 	if err != nil {
 		return err
 	}
-	if err := f.root.Rename(filepath.Join(f.dir, liveFileName(f.name)), filepath.Join(f.dir, pieceName(f.name, endOfPieces(ps)))); err != nil {
+	if err := f.root.Rename(filepath.Join(f.dir, liveFileName(f.name)), filepath.Join(f.dir, rotatedFileName(f.name, endOfRotatedFiles(ps)))); err != nil {
 		return err
 	}
 	next, err := f.open(liveFileName(f.name), os.O_WRONLY|os.O_CREATE)
@@ -126,7 +126,7 @@ func (f streamFiles) rotateByRename(keep int) error {
 
 // dropOldest removes the oldest rotated files until keep files remain, including the current one.
 func (f streamFiles) dropOldest(keep int) error {
-	ps, err := f.pieces()
+	ps, err := f.listRotatedFiles()
 	if err != nil {
 		return err
 	}

@@ -14,13 +14,13 @@ type Run struct {
 	Version     string
 	Starts      int
 	Began       time.Time
-	End         // of the last start
+	End         // how and when the run's last start ended
 	From, Until Cursor
 }
 
 // End is how and when a start of a copy ended. It is zero while that is not known.
 type End struct {
-	Exit  string // one word: see Store.Ended
+	Exit  string // exit code, signal name, "stopped", "fenced" or "unknown"
 	Ended time.Time
 }
 
@@ -51,5 +51,5 @@ func groupStarts(starts []startRecord, end Cursor) (runs []Run) {
 // readStarts reads the file of starts in a copy's directory; nil if there is none.
 func readStarts(dir string) []startRecord {
 	b, _ := os.ReadFile(filepath.Join(dir, runsFile))
-	return parseRuns(b)
+	return parseLedgerLines(b)
 }

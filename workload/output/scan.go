@@ -17,7 +17,7 @@ type Scanner struct {
 	store   *Store
 	id      workload.CopyID
 	at      Cursor
-	partial map[string][]byte // by stream: the beginning of a line
+	partial map[string][]byte // unfinished last line of each stream, by stream name
 }
 
 // NewScanner returns a Scanner that begins at the present end of a copy's output.
@@ -44,7 +44,7 @@ func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, ended bool))
 		return nil
 	}
 	for i, name := range streamNames {
-		if newest := end.offset(i) - maxScan; newest > s.at.offset(i) || end.offset(i) < s.at.offset(i) { // a flood, or a purge
+		if newest := end.offset(i) - maxScan; newest > s.at.offset(i) || end.offset(i) < s.at.offset(i) { // too much new output, or the output was purged
 			s.at.setOffset(i, max(newest, 0))
 			delete(s.partial, name)
 		}

@@ -17,17 +17,17 @@ import (
 type source struct {
 	streamFiles
 	id        workload.CopyID
-	fd        int // of the pipe
+	fd        int // descriptor of the pipe's read end
 	inode     uint64
 	lost      int64  // bytes dropped since the last write
-	lossCause error  // the cause of the last drop
+	lossCause error  // error that last caused output to be dropped
 	unit      string // the copy's systemd unit; empty if the stream does not go to the journal
 	noWriter  bool   // the pipe has no writer
 	lines     journalLines
 }
 
-// drain moves at most len(buf) bytes from the pipe to the live file, and returns their number. If
-// the stream goes to the journal, buf has them. io.EOF means that the pipe has no writers.
+// drain moves at most len(buf) bytes from the pipe to the current log file, and returns their number. If the stream also
+// goes to the journal, the bytes are left in buf. io.EOF means that the pipe has no writers.
 //
 // With splice, each byte is either in the pipe or in the file, whenever the collector is killed. If the file accepts
 // nothing, the bytes are dropped, so that a full disk blocks no copy.
@@ -88,7 +88,7 @@ func (s *source) splice(file *os.File, at int64, buf []byte) (int, error) {
 // the file each time, so that the file or its directory may be deleted meanwhile.
 func (s *source) appendToLog(cfg Config, write func(file *os.File, at int64) (int, error)) (int, error) {
 	file, err := s.open(liveFileName(s.name), os.O_RDWR|os.O_CREATE)
-	if errors.Is(err, os.ErrNotExist) && s.hasWriter() && s.root.MkdirAll(s.dir, 0o700) == nil { // a purged copy has no writer
+	if errors.Is(err, os.ErrNotExist) && s.hasWriter() && s.root.MkdirAll(s.dir, 0o700) == nil { // do not recreate the directory of a purged copy, which has no writer
 		file, err = s.open(liveFileName(s.name), os.O_RDWR|os.O_CREATE)
 	}
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *source) appendToLog(cfg Config, write func(file *os.File, at int64) (in
 
 	size, err := file.Seek(0, io.SeekEnd)
 	if err == nil && s.lost > 0 {
-		size, err = s.noteLoss(file, size)
+		size, err = s.writeLostOutputNotice(file, size)
 	}
 	if err != nil {
 		return 0, err
@@ -106,7 +106,7 @@ func (s *source) appendToLog(cfg Config, write func(file *os.File, at int64) (in
 
 	n, err := write(file, size)
 	if size+int64(n) > cfg.MaxBytes {
-		_ = s.rotateByRename(cfg.Keep) // tried again with the next output
+		_ = s.rotateByRename(cfg.Keep) // a failed rotation is retried with the next output
 	}
 	return n, err
 }
@@ -116,9 +116,9 @@ func (s *source) hasWriter() bool {
 	return hangups == 0
 }
 
-// noteLoss appends a line about dropped output to file, and returns the new size. It first makes sure that there is free
+// writeLostOutputNotice appends a line about dropped output to file, and returns the new size. It first makes sure that there is free
 // space for more than that line.
-func (s *source) noteLoss(file *os.File, size int64) (int64, error) {
+func (s *source) writeLostOutputNotice(file *os.File, size int64) (int64, error) {
 	if err := unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, size, chunkBytes); err == unix.ENOSPC || err == unix.EDQUOT { //nolint:errorlint // a bare errno
 		return size, err
 	}

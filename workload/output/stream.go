@@ -30,21 +30,21 @@ import (
 // writing by the store's own rotation.
 type stream struct {
 	streamFiles
-	dirPath, livePath string // absolute; cached because both are stat'ed before each restart
+	dirPath, livePath string // absolute paths of directory and log file; cached, as each restart stats them
 
 	mu     sync.RWMutex
 	pipe   atomic.Pointer[os.File] // a read end, which keeps unread output alive; nil: not open
-	listed atomic.Pointer[cachedBase]
+	listed atomic.Pointer[cachedLogFileOffset]
 
-	growth  sync.Mutex // guards the next two
-	written int64      // the end of the live file at the last call of tryEnd
-	reached int64      // the result of that call
+	growth  sync.Mutex // guards the fields written and reached
+	written int64      // end position of the current log file at the last call of tryEndPosition
+	reached int64      // position that tryEndPosition last returned
 }
 
 // streamFiles locates the log files of one output stream.
 type streamFiles struct {
 	root *os.Root
-	dir  string // below root
+	dir  string // the copy's output directory, relative to root
 	name string
 }
 
@@ -55,8 +55,8 @@ func (s *Store) newStream(id workload.CopyID, name string) *stream {
 	return &stream{streamFiles: f, dirPath: f.path(""), livePath: f.path(liveFileName(name))}
 }
 
-// cachedBase caches the position of the first byte of the current log file. It is valid until the directory changes.
-type cachedBase struct {
+// cachedLogFileOffset caches the position of the first byte of the current log file. It is valid until the directory changes.
+type cachedLogFileOffset struct {
 	base    int64
 	changed time.Time // the directory's modification time
 }
@@ -67,8 +67,8 @@ const mtimeResolution = 2 * time.Second
 
 // extent is the size of an output stream at one moment.
 type extent struct {
-	base  int64 // the position of the live file's first byte
-	size  int64 // of the live file
+	base  int64 // stream position of the first byte of the current log file
+	size  int64 // size of the current log file
 	piped int64 // bytes in the pipe
 	wrote time.Time
 }
@@ -81,9 +81,9 @@ const maxReadTries = 16
 
 var errRotating = errors.New("the file rotates")
 
-// tryEnd returns the position after the last byte, and when that was written. During a rotation it fails instead of
+// tryEndPosition returns the position after the last byte, and when that was written. During a rotation it fails instead of
 // waiting. The position goes back only if the file was truncated, not if the collector had to drop output.
-func (s *stream) tryEnd() (pos int64, wrote time.Time, err error) {
+func (s *stream) tryEndPosition() (pos int64, wrote time.Time, err error) {
 	if !s.mu.TryRLock() {
 		return 0, time.Time{}, errRotating
 	}
@@ -111,8 +111,8 @@ func (s *stream) end() (int64, error) {
 }
 
 // measure returns the current size of the stream, including the bytes in its pipe. The collector moves bytes by splice,
-// which holds the pipe's lock until they are in the file. So the file's size and the pipe's count add up, if the size is
-// the same before and after the count.
+// which holds the pipe's lock until they are in the file, so each byte is in exactly one of the two. The sum is therefore
+// exact if the file's size has not changed while the pipe's bytes were counted.
 func (s *stream) measure() (e extent, err error) {
 	var piped int64
 	var pipe unix.Stat_t
@@ -158,7 +158,7 @@ func (s *stream) withPipe(do func(fd int)) {
 func (s *stream) holdPipe() {
 	var held *os.File
 	if dir, err := s.openDir(); err == nil {
-		held, _ = openKind(dir, pipeName(s.name), os.O_RDONLY, fs.ModeNamedPipe) // without one the copy writes to the file
+		held, _ = openExpectingType(dir, pipeName(s.name), os.O_RDONLY, fs.ModeNamedPipe) // without a pipe, the copy writes directly to the log file
 		dir.Close()
 	}
 	s.pipe.Swap(held).Close() // closing nil does nothing
@@ -190,7 +190,7 @@ func (s *stream) measureFile() (extent, error) {
 	settled := time.Since(dir.ModTime()) > mtimeResolution
 	e, err := s.measureByListing()
 	if err == nil && settled {
-		s.listed.Store(&cachedBase{e.base, dir.ModTime()})
+		s.listed.Store(&cachedLogFileOffset{e.base, dir.ModTime()})
 	}
 	return e, err
 }
@@ -201,11 +201,11 @@ func (f streamFiles) measureByListing() (extent, error) {
 	var before int64
 	for range maxReadTries {
 		info, liveErr := os.Lstat(f.path(liveFileName(f.name)))
-		switch ps, err := f.pieces(); {
+		switch ps, err := f.listRotatedFiles(); {
 		case err != nil:
 			return extent{}, err
-		case endOfPieces(ps) != before:
-			before = endOfPieces(ps)
+		case endOfRotatedFiles(ps) != before:
+			before = endOfRotatedFiles(ps)
 		case liveErr == nil:
 			return extent{base: before, size: info.Size(), wrote: info.ModTime()}, nil
 		case errors.Is(liveErr, fs.ErrNotExist): // in the middle of a rotation, or removed by a user
@@ -227,7 +227,7 @@ func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
 		if e, err = s.measure(); err != nil {
 			return 0, pos, err
 		}
-		n, at, err = s.readIn(e, buf, pos)
+		n, at, err = s.readAssumingExtent(e, buf, pos)
 		if after, _ = s.measureFile(); after.base != e.base {
 			continue
 		}
@@ -238,11 +238,11 @@ func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
 	return 0, pos, errRotating
 }
 
-// readIn makes one attempt of readAt, assuming that the stream still has the extent e.
-func (s *stream) readIn(e extent, buf []byte, pos int64) (n int, at int64, err error) {
+// readAssumingExtent makes one attempt of readAt, assuming that the stream still has the extent e.
+func (s *stream) readAssumingExtent(e extent, buf []byte, pos int64) (n int, at int64, err error) {
 	switch {
 	case pos < e.base:
-		return s.readPiece(buf, pos)
+		return s.readRotatedFile(buf, pos)
 	case pos < e.written():
 		n, err = s.readFile(liveFileName(s.name), buf, pos-e.base)
 	case pos < e.end():
@@ -259,11 +259,13 @@ type rotatedFile struct {
 	start, size int64
 }
 
-func pieceName(name string, start int64) string { return fmt.Sprintf("%s.%020d.log", name, start) }
+func rotatedFileName(name string, start int64) string {
+	return fmt.Sprintf("%s.%020d.log", name, start)
+}
 
-// pieces lists the rotated log files, oldest first.
-func (f streamFiles) pieces() ([]rotatedFile, error) {
-	entries, err := os.ReadDir(f.path("")) // the same through root would stat every entry
+// listRotatedFiles lists the rotated log files, oldest first.
+func (f streamFiles) listRotatedFiles() ([]rotatedFile, error) {
+	entries, err := os.ReadDir(f.path("")) // listing through os.Root would stat every entry
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +285,7 @@ func (f streamFiles) pieces() ([]rotatedFile, error) {
 	return ps, nil
 }
 
-func endOfPieces(ps []rotatedFile) int64 {
+func endOfRotatedFiles(ps []rotatedFile) int64 {
 	if len(ps) == 0 {
 		return 0
 	}
@@ -291,15 +293,15 @@ func endOfPieces(ps []rotatedFile) int64 {
 	return last.start + last.size
 }
 
-// readPiece reads from the first rotated file that ends after pos.
-func (f streamFiles) readPiece(buf []byte, pos int64) (n int, at int64, err error) {
-	ps, err := f.pieces()
+// readRotatedFile reads from the first rotated file that ends after pos.
+func (f streamFiles) readRotatedFile(buf []byte, pos int64) (n int, at int64, err error) {
+	ps, err := f.listRotatedFiles()
 	for _, p := range ps {
 		if pos >= p.start+p.size {
 			continue
 		}
 		at = max(pos, p.start)
-		if n, err = f.readFile(p.file, buf, at-p.start); !errors.Is(err, fs.ErrNotExist) { // else it was just dropped
+		if n, err = f.readFile(p.file, buf, at-p.start); !errors.Is(err, fs.ErrNotExist) { // a missing file was just deleted by a rotation; try the next
 			return n, at, err
 		}
 	}
@@ -326,7 +328,7 @@ func (f streamFiles) open(file string, flag int) (*os.File, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	return openKind(dir, file, flag, 0)
+	return openExpectingType(dir, file, flag, 0)
 }
 
 func (f streamFiles) openDir() (*os.File, error) { return openDir(f.root, f.dir) }

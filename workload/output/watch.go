@@ -20,8 +20,9 @@ const eventBatchDelay = 5 * time.Millisecond
 // maxEventsPerBatch limits the inotify events that are processed at once.
 const maxEventsPerBatch = 1 << 14
 
-// inotify stops watching a copy for a while if the copy writes more than floodBytes between two checks, or more than
-// busyBytes in each of maxBusyChecks consecutive checks, which is 6 MB/s for a tenth of a second.
+// Thresholds above which inotify stops watching a copy for a while. floodBytes limits the output between two checks.
+// busyBytes is a lower threshold that must be reached in maxBusyChecks consecutive checks, which is 6 MB/s for a tenth of a
+// second.
 const (
 	floodBytes    = 256 << 10
 	busyBytes     = 32 << 10
@@ -35,7 +36,7 @@ type watcher struct {
 	ino *inotify.Watcher
 
 	mu    sync.Mutex        // held while events are processed; taken before ledgerSet.mu
-	turns map[*ledger][]int // streams in the order of their writes, not yet in the ledger
+	turns map[*ledger][]int // for each copy, stream indexes in write order that its ledger has not recorded yet
 }
 
 // watchedStream identifies the stream of a copy that an inotify watch belongs to.
@@ -90,8 +91,9 @@ func (s *ledgerSet) watch(ctx context.Context) {
 	}
 }
 
-// drainEvents processes the queued inotify events. It updates the ledgers of the copies that have written, and the
-// ledgers in also. A watched ledger is updated only here, so that no output is recorded without the order of its events.
+// drainEvents processes the queued inotify events. It updates the ledgers of the copies that have written, and the ledgers
+// passed as arguments. The ledger of a watched copy is updated only here, so that its output is always recorded together
+// with the write order that the events show.
 func (s *ledgerSet) drainEvents(also ...*ledger) {
 	w := s.watcher
 	if w == nil {
@@ -109,8 +111,8 @@ func (s *ledgerSet) drainEvents(also ...*ledger) {
 	s.readEvents()
 
 	for _, l := range slices.Collect(maps.Keys(w.turns)) {
-		late := false // events were read after the last read of the sizes
-		grown := l.updateInTurns(w.turns[l], func() []int {
+		late := false // whether more inotify events arrived after the sizes were last read
+		grown := l.updateWithWriteOrder(w.turns[l], func() []int {
 			late = s.readEvents() > 0
 			return w.turns[l]
 		})
@@ -123,7 +125,7 @@ func (s *ledgerSet) drainEvents(also ...*ledger) {
 
 	// These copies wrote during the loop above.
 	for l, turns := range w.turns {
-		s.unwatchIfFlooding(l, l.updateInTurns(turns, func() []int { return turns }))
+		s.unwatchIfFlooding(l, l.updateWithWriteOrder(turns, func() []int { return turns }))
 	}
 	clear(w.turns)
 }
