@@ -31,7 +31,7 @@ func pauseWithGuard(ctx context.Context, start StartGuard, task Task, begun func
 	if err != nil {
 		return fmt.Errorf("make a socket for its guard: %w", err)
 	}
-	_ = unix.SetNonblock(fds[0], true) // for deadlines; it cannot fail on a new socket
+	_ = unix.SetNonblock(fds[0], true) // deadlines need a non-blocking socket; this cannot fail on a new one
 	conn, theirs := os.NewFile(uintptr(fds[0]), "guard"), os.NewFile(uintptr(fds[1]), "agent")
 	defer conn.Close()
 	kill, err := start(ctx, theirs)
@@ -55,7 +55,7 @@ func pauseWithGuard(ctx context.Context, start StartGuard, task Task, begun func
 			part.Resume()
 		}
 	}
-	resume() // at once, because the kill may have to wait for PID 1
+	resume() // resume first, because killing the guard may have to wait for PID 1
 	kill()
 	resume()
 	return fmt.Errorf("its guard has ended or does not answer: %w", err)

@@ -48,11 +48,11 @@ func (f *freezer) prepare() error {
 	if err := os.Mkdir(f.dir(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("separate the copy from its keeper: %w", err)
 	}
-	return moveToCgroup(f.unmovedPids(), f.dir())
+	return moveToCgroup(f.pidsOutsideSubgroup(), f.dir())
 }
 
-// unmovedPids returns the processes of the copy that are still in the keeper's cgroup, and not yet in the subgroup.
-func (f *freezer) unmovedPids() []int {
+// pidsOutsideSubgroup returns the processes of the copy that are still in the keeper's cgroup, and not yet in the subgroup.
+func (f *freezer) pidsOutsideSubgroup() []int {
 	if f.Keeper.Pid == 0 {
 		return nil
 	}
@@ -68,10 +68,10 @@ func (f *freezer) stop() (bool, error) {
 		}
 		f.frozen = true
 	}
-	if forked := f.unmovedPids(); len(forked) > 0 {
+	if forked := f.pidsOutsideSubgroup(); len(forked) > 0 {
 		return false, moveToCgroup(forked, f.dir())
 	}
-	return hasEvent(f.dir(), "frozen 1") || !hasEvent(f.dir(), "populated 1"), nil
+	return cgroupHasEvent(f.dir(), "frozen 1") || !cgroupHasEvent(f.dir(), "populated 1"), nil
 }
 
 // pids returns the frozen processes, including those in child cgroups that the copy has made.
@@ -88,7 +88,7 @@ func (f *freezer) pids() (pids []int, err error) {
 // held reports whether the processes are still frozen. It does not check the event "frozen 1", which is 0 while a killed
 // process exits.
 func (f *freezer) held() bool {
-	return len(f.unmovedPids()) == 0 && (Frozen(f.dir()) || !hasEvent(f.dir(), "populated 1"))
+	return len(f.pidsOutsideSubgroup()) == 0 && (Frozen(f.dir()) || !cgroupHasEvent(f.dir(), "populated 1"))
 }
 
 func (f *freezer) release() {
@@ -111,9 +111,10 @@ func (f *freezer) cleanUp() {
 		_ = moveToCgroup(cgroupMembers(f.dir()), f.Group) // a process that stays in the subgroup still runs
 	}
 
-	// PID 1 kills the copy of a dead keeper group by group, and can miss a process that moves.
+	// When a keeper process dies, PID 1 kills its copy one cgroup at a time, and can miss a process that is being moved
+	// between them. Kill those processes here.
 	if moved && !f.Keeper.isRunning() {
-		for _, pid := range f.unmovedPids() {
+		for _, pid := range f.pidsOutsideSubgroup() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
@@ -125,7 +126,7 @@ func Frozen(group string) bool {
 	return strings.HasPrefix(string(b), "1")
 }
 
-func hasEvent(group, event string) bool {
+func cgroupHasEvent(group, event string) bool {
 	b, _ := os.ReadFile(filepath.Join(group, "cgroup.events"))
 	return strings.Contains(string(b), event)
 }

@@ -22,8 +22,8 @@ var (
 // Gate serializes the pauses of one copy with its starts, stops and commands. The zero value is ready to use.
 type Gate struct {
 	mu       sync.Mutex
-	busy     int          // starts, stops and launches of commands in progress
-	pause    *activePause // nil: no pause
+	busy     int          // number of starts, stops and command launches in progress
+	pause    *activePause // the pause in progress, or nil
 	commands []*Part      // processes of the commands that run next to the copy
 	changed  chan struct{}
 }
@@ -65,8 +65,8 @@ func (g *Gate) change(f func()) {
 	}
 }
 
-// Interrupt ends a pause of the copy with the cause why, and waits until the processes run again. No pause begins before
-// done is called. The caller must hold no lock that Copy.Describe takes.
+// Interrupt ends any pause of the copy, with the given error as its cause, and waits until the processes run again. No new
+// pause begins until the returned function is called. The caller must hold no lock that Copy.Describe takes.
 func (g *Gate) Interrupt(why error) (done func()) {
 	g.mu.Lock()
 	g.busy++
@@ -79,8 +79,8 @@ func (g *Gate) Interrupt(why error) (done func()) {
 	return func() { g.change(func() { g.busy-- }) }
 }
 
-// WhileStopped ends a pause, takes the lock that a start of the copy needs, and calls do once vacate
-// has ended the copy's processes. Errors begin with the operation op.
+// WhileStopped runs the function do while the copy is stopped and cannot start. It first ends any pause, takes the given
+// lock, which every start needs, and calls vacate to end the copy's processes. Errors begin with the operation op.
 func (g *Gate) WhileStopped(starts sync.Locker, op string, id workload.CopyID, vacate, do func() error) error {
 	defer g.Interrupt(ErrReplaced)()
 	starts.Lock()
@@ -95,9 +95,9 @@ func (g *Gate) WhileStopped(starts sync.Locker, op string, id workload.CopyID, v
 	return nil
 }
 
-// Admit waits until no pause is in progress, so that a command may be launched next to the copy. No new pause begins
-// until the caller passes the command's processes to launched, or calls done. Later pauses include those processes until
-// done is called.
+// Admit waits until the copy is not paused, so that a command can be started next to it. New pauses then wait until the
+// caller calls one of the returned functions. launched registers the command's processes, so that later pauses include them;
+// done unregisters them.
 func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err error) {
 	if err := g.lockWhen(ctx, func() bool { return g.pause == nil }); err != nil {
 		return nil, nil, err
@@ -126,8 +126,8 @@ func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err
 	return launched, done, nil
 }
 
-// acquireForPause waits until no start, stop or other pause is in progress, and reserves the gate for the pause h until
-// open is called. It returns the commands that run next to the copy.
+// acquireForPause waits until no start, stop or other pause is in progress, and reserves the gate for the pause h. It
+// returns the commands that run next to the copy, and a function that ends the reservation.
 func (g *Gate) acquireForPause(ctx context.Context, h *activePause) (commands []Part, open func(), err error) {
 	if err := g.lockWhen(ctx, func() bool { return g.pause == nil && g.busy == 0 }); err != nil {
 		return nil, nil, context.Cause(ctx)

@@ -16,8 +16,8 @@ import (
 // Copy is a driver's description of one copy that is to be paused.
 type Copy struct {
 	Gate *Gate
-	// Describe adds the copy's processes to a task that already has those of the commands next to the copy. It is called
-	// while no start or stop is in progress.
+	// Describe adds the copy's processes to the Task, which already lists the commands that run next to the copy. It is
+	// called while no start or stop is in progress.
 	Describe func(context.Context, *Task) error
 }
 

@@ -18,7 +18,7 @@ import (
 // child.
 type stopper struct {
 	Part
-	seen      map[int]bool // pids that were already examined, whether they are members or not
+	seen      map[int]bool // pids that were already examined, whether or not they belong to the copy
 	members   []member
 	signalled []member // the members that got SIGSTOP, in order
 }
@@ -64,7 +64,7 @@ func (s *stopper) scan() (found bool, err error) {
 		delete(fresh, pid)
 	}
 	for pid, st := range fresh {
-		if s.Leader == (Process{pid, st.Start}) || s.Keeper.Pid != 0 && st.Parent == s.Keeper.Pid || s.hasMark(pid) {
+		if s.Leader == (Process{pid, st.Start}) || s.Keeper.Pid != 0 && st.Parent == s.Keeper.Pid || s.hasEnvMark(pid) {
 			add(pid, st)
 		}
 	}
@@ -81,7 +81,7 @@ func (s *stopper) scan() (found bool, err error) {
 	return len(s.members) > before, nil
 }
 
-func (s *stopper) hasMark(pid int) bool {
+func (s *stopper) hasEnvMark(pid int) bool {
 	env, err := program.ReadEnviron(pid)
 	return err == nil && s.Mark != "" && slices.ContainsFunc(bytes.Split(env, []byte{0}), func(kv []byte) bool { return string(kv) == s.Mark })
 }

@@ -24,13 +24,14 @@ func (p Process) isRunning() bool {
 
 // Part identifies the processes of a copy, or of one command that runs next to it.
 type Part struct {
-	// Group is the directory of their cgroup v2.
+	// Group is the directory of the cgroup v2 that contains the processes.
 	Group string `json:"group,omitempty"`
-	// Without a Group, the processes are Leader, those that have Mark (NAME=value) in their environment, and the
-	// descendants and sessions of all these.
+	// Leader and Mark identify the processes if Group is empty: the process Leader, every process with the entry Mark
+	// (NAME=value) in its environment, and all their descendants and session members.
 	Leader Process `json:"leader,omitzero"`
 	Mark   string  `json:"mark,omitempty"`
-	// Keeper is a keeper that is in Group or has Mark. It is not paused.
+	// Keeper is the keeper process that supervises a singleton copy. It is not paused, although it is in the same cgroup or
+	// has the same environment mark.
 	Keeper Process `json:"keeper,omitzero"`
 }
 
@@ -38,10 +39,10 @@ type Part struct {
 // fields may only be added.
 type Task struct {
 	Limit time.Duration `json:"limit"`
-	// First is the first process of the copy, if that runs. Its exit ends the pause: a restart
-	// into a frozen group would block the keeper.
+	// First is the copy's main process, if the copy is running. Its exit ends the pause, because the keeper process would
+	// block if it restarted the copy in a frozen cgroup.
 	First Process `json:"first,omitzero"`
-	// Others are the first processes of further copies.
+	// Others lists the main processes of the other copies in the same pause.
 	Others []Process `json:"others,omitempty"`
 	Parts  []Part    `json:"parts"`
 	// Records are the paths of empty files that exist during the pause, so that the next agent can resume the copies.
@@ -72,7 +73,8 @@ func (t *Task) SetFirst(i workload.Instance) error {
 type reply struct {
 	Err   string `json:"err,omitempty"`
 	Limit bool   `json:"limit,omitempty"` // the error is workload.ErrPauseLimit
-	// The first reply has the fields of workload.Pause. Began is a time of bootclock.Now.
+	// Began and Pids are set in the first reply, and become the fields of workload.Pause. Began is the start of the pause,
+	// as time since boot.
 	Began time.Duration `json:"began,omitempty"`
 	Pids  []int         `json:"pids"`
 }
@@ -133,7 +135,7 @@ func (p Part) Resume() {
 		return
 	}
 	s := stopper{Part: p}
-	_ = s.prepare() // the members that it has found are resumed anyway
+	_ = s.prepare() // even after an error, resume the processes that were found
 	s.signalled = s.members
 	s.release()
 }
@@ -141,7 +143,7 @@ func (p Part) Resume() {
 // isEmpty reports whether a Part has no process.
 func (p Part) isEmpty() bool {
 	if p.Group != "" {
-		return !hasEvent(p.Group, "populated 1")
+		return !cgroupHasEvent(p.Group, "populated 1")
 	}
 	s := stopper{Part: p}
 	return s.prepare() == nil && len(s.members) == 0
