@@ -21,13 +21,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Adopt implements workload.Driver. It adopts a recorded process if boot, pid and start time match. If the process is
-// gone (the agent was killed between two writes), it searches for a process with the mark (see NonceVar) of the next
-// start. A copy that is newer than its records (lost, damaged or from an old backup) is also adopted by its mark, if it
-// runs as its app's user. Other marked processes are orphans of ended copies; the copy's next start or EndLeftovers
-// kills them.
+// Adopt implements workload.Driver. It adopts a recorded process if boot id, pid and start time match. If that process is
+// gone, the agent may have died before it recorded a restart, so Adopt searches for the environment mark (NonceVar) that was
+// reserved for the next start. A copy whose records are lost, damaged or from an old backup is also adopted by its mark, if
+// it runs as its app's user. Other marked processes are orphans of ended copies; the copy's next start or EndLeftovers kills
+// them.
 func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
-	d.cg.endChecks()
+	d.cg.killLeftoverChecks()
 
 	a := &adoption{d: d, keepers: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{}, runs: map[workload.CopyID]runRecord{}, execDeadline: time.Now().Add(markWait)}
 	defer a.close()
@@ -35,7 +35,7 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	if a.found, err = findMarkedProcesses(d.tag + "-"); err != nil {
 		return nil, fmt.Errorf("adopt copies: %w", err)
 	}
-	a.found = slices.DeleteFunc(a.found, func(m markedProcess) bool { return !m.inImage(d) && program.Twin(m.pid, d.cfg.Dir) })
+	a.found = slices.DeleteFunc(a.found, func(m markedProcess) bool { return !m.runsInContainer(d) && program.Twin(m.pid, d.cfg.Dir) })
 
 	entries, err := os.ReadDir(filepath.Join(d.cfg.Dir, privateDir, copiesDir))
 	if err != nil {
@@ -95,7 +95,7 @@ func (a *adoption) adoptRecorded(ctx context.Context, id workload.CopyID) error 
 	if r.Boot != a.d.bootID || a.adoptProcess(id, r) {
 		return nil
 	}
-	if err := a.clearDeadKeeper(ctx, id, r); err != nil {
+	if err := a.killOrphansOfDeadKeeper(ctx, id, r); err != nil {
 		return err
 	}
 	if r.Next.Nonce == "" {
@@ -147,7 +147,7 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 	if err != nil {
 		return false
 	}
-	st, err := program.ReadStat(r.Pid) // after the open, so that fd and stat are of one process
+	st, err := program.ReadStat(r.Pid) // read after opening the pidfd, so that both refer to the same process
 	if err != nil || st.Start != r.StartTime || !st.Running() {
 		unix.Close(fd)
 		return false
@@ -171,7 +171,7 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 		return false
 	}
 
-	h.resumeAdopted(s.Cgroup)
+	h.resumeIfLeftPaused(s.Cgroup)
 	if s.Spec.Lease != nil {
 		return a.adoptKeeper(id, h, s, r)
 	}
@@ -187,8 +187,8 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 	return true
 }
 
-// markWait is how long Adopt looks for a process that may have been started according to a record. Between its fork and
-// its exec, a process does not show its mark (see NonceVar) yet. The wait ends early if the copy's cgroup is empty.
+// markWait is how long Adopt searches for a process that the previous agent may have just forked. The process's environment
+// mark (NonceVar) is visible only after its exec. The wait ends early if the copy's cgroup is empty.
 const markWait = 500 * time.Millisecond
 
 func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string) (m markedProcess, err error) {
@@ -203,7 +203,7 @@ func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string)
 		if err != nil {
 			return false, err
 		}
-		m, _ = leaderOf(found)
+		m, _ = oldestSessionLeader(found)
 		return m.pid != 0 || (cgErr == nil && !cg.Populated()), nil
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -212,9 +212,9 @@ func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string)
 	return m, err
 }
 
-// leaderOf returns the main process of one run of a copy, which is the oldest session leader, and the start time of that
+// oldestSessionLeader returns the main process of one run of a copy, which is the oldest session leader, and the start time of that
 // process.
-func leaderOf(found []markedProcess) (leader markedProcess, start uint64) {
+func oldestSessionLeader(found []markedProcess) (leader markedProcess, start uint64) {
 	for _, m := range found {
 		st, err := program.ReadStat(m.pid)
 		if err == nil && st.Running() && st.Session == m.pid && (leader.pid == 0 || st.Start < start) {
@@ -294,7 +294,7 @@ func (d *Driver) refuseIfRunningUnadopted(id workload.CopyID) error {
 		if err != nil {
 			return err
 		}
-		l, _ := leaderOf(found)
+		l, _ := oldestSessionLeader(found)
 		pid = l.pid
 	}
 	if pid != 0 {

@@ -25,7 +25,7 @@ import (
 // hierarchy. The driver uses cgroup v2, with or without controllers, to start and kill a copy's processes as a whole.
 // Limits need controllers: those of v2 if they can be enabled, otherwise those of v1.
 type cgroups struct {
-	v2       string // base of the copies' groups
+	v2       string // parent directory of the copies' v2 cgroups
 	v2memory bool
 	v2cpu    bool
 	v1memory string
@@ -90,7 +90,7 @@ func tryMakeV2BaseCgroup(dir string, log *slog.Logger) string {
 // expecting ENOENT. It uses a child cgroup, because base accepts no process once an earlier agent has enabled a
 // controller in it.
 func probeCgroupStart(base string) error {
-	dir := filepath.Join(base, "probe") // the groups of copies have a dot in their names
+	dir := filepath.Join(base, "probe") // cannot collide with a copy's cgroup, whose name has a dot
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -112,12 +112,12 @@ func probeCgroupStart(base string) error {
 	return err
 }
 
-// enableV2Controllers enables the memory and cpu controllers for the copies' cgroups. It does nothing if the parent of the base has
-// processes, as the cgroup of a service usually does. The kernel refuses memory there. It accepts cpu, but makes the
-// cgroup threaded, and then no process can start in the cgroups below.
+// enableV2Controllers enables the memory and cpu controllers for the copies' cgroups. It does nothing if the parent cgroup
+// of c.v2 has processes, as the cgroup of a service usually does. In such a cgroup the kernel refuses the memory controller.
+// It accepts the cpu controller, but makes the cgroup threaded, and then no process can start in the cgroups below.
 func (c *cgroups) enableV2Controllers() {
 	parent := filepath.Dir(c.v2)
-	if _, err := os.Stat(filepath.Join(parent, "cgroup.type")); err == nil { // the root group has none, and may have processes
+	if _, err := os.Stat(filepath.Join(parent, "cgroup.type")); err == nil { // the root cgroup lacks this file, and is allowed to have processes
 		if procs, _ := os.ReadFile(filepath.Join(parent, "cgroup.procs")); len(procs) > 0 {
 			return
 		}
@@ -235,8 +235,8 @@ func (c *cgroups) recreateGroupAfterKill(p *preparedStart) error {
 	return nil
 }
 
-// recreateGroupAfterKeeper recreates the copy's group: the previous keeper may have killed or
-// replaced it.
+// recreateGroupAfterKeeper recreates the copy's cgroup, because the copy's previous keeper process may have killed or
+// replaced that cgroup.
 func (c *cgroups) recreateGroupAfterKeeper(p *preparedStart) error {
 	if p.cg == nil {
 		return nil

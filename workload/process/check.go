@@ -169,11 +169,11 @@ func readCapped(r io.Reader) []byte {
 	return b
 }
 
-// checkInfix distinguishes the name of a check's group from a copy's.
+// checkInfix is part of the name of a health check's cgroup, and distinguishes it from the cgroup of a copy.
 const checkInfix = ".check"
 
-// endChecks ends the checks that an earlier agent process left running.
-func (c *cgroups) endChecks() {
+// killLeftoverChecks ends the checks that an earlier agent process left running.
+func (c *cgroups) killLeftoverChecks() {
 	if c.v2 == "" {
 		return
 	}

@@ -21,12 +21,12 @@ import (
 
 const (
 	appsDir  = "apps"
-	stateDir = "state" // STATE_DIR, in the copy's own directory
+	stateDir = "state" // subdirectory of a copy's directory that the copy gets as STATE_DIR
 )
 
 // dirs locates, makes and removes the directories of copies and of their records.
 type dirs struct {
-	data       string // data_dir
+	data       string // the agent's data_dir
 	removed    *removed.Store
 	containers *container.Host
 }
@@ -141,9 +141,9 @@ func formerOwnerUIDs(root *os.Root, own string, owner uint32, spec workload.Spec
 	return users
 }
 
-// makeOwnedDir makes a directory in parent, if it is missing, makes the user a its owner, and returns it open. It
-// follows no symlink, and changes the directory by descriptor, in case the name is replaced meanwhile. Hard links are no
-// risk, because directories cannot have them.
+// makeOwnedDir makes a directory in parent if it is missing, makes the given account its owner, and returns it open. It
+// follows no symlink, and changes the owner by descriptor, in case the name is replaced meanwhile. Hard links are no risk,
+// because directories cannot have them.
 func makeOwnedDir(parent *os.File, name string, a *account) (*os.File, error) {
 	err := ignoreEINTR(func() error { return unix.Mkdirat(int(parent.Fd()), name, 0o700) })
 	if err != nil && !errors.Is(err, unix.EEXIST) {
@@ -191,7 +191,7 @@ func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.Cop
 			return err
 		}
 	}
-	if err := d.clearSlot(ctx, s); err != nil {
+	if err := d.cleanUpEarlierStarts(ctx, s); err != nil {
 		return fmt.Errorf("kill orphans: %w", err)
 	}
 	s.prep.close()
@@ -214,7 +214,7 @@ func (d *Driver) CopyDir(id workload.CopyID) string { return d.dirs.copyDir(id) 
 
 // FilesOwner implements workload.Dirs.
 func (d *Driver) FilesOwner(spec workload.Spec) (uid, gid int, err error) {
-	if spec.Container != nil { // see container.Host.Prepare
+	if spec.Container != nil { // root owns the directory of a copy that runs an image; see container.Host.Prepare
 		return 0, 0, nil
 	}
 	a, err := d.account(spec)

@@ -31,9 +31,9 @@ import (
 // Config configures the process driver.
 type Config struct {
 	Dir       string        // the agent's data_dir; made with mode 0711
-	Host      string        // GANGLION_HOST
-	UIDs      UIDRange      // from which a root agent picks the users of new apps; default: see privateUIDs
-	Output    *output.Store // default: one of the driver's own, under Dir/output
+	Host      string        // name of this host, which copies get as GANGLION_HOST
+	UIDs      UIDRange      // uids that a root agent assigns to new apps; default: see privateUIDs
+	Output    *output.Store // store for the copies' output; by default the driver opens one in Dir/output
 	NoCgroups bool          // make no cgroups; find a copy's processes by session and NonceVar
 	// Keeper is the command line of keeper.Run, which supervises a copy under a lease. If empty, no such copy can run.
 	Keeper []string
@@ -53,7 +53,7 @@ func (c *Config) validate() error {
 		return fmt.Errorf("open process driver: Dir %q and Host %q: want an absolute path and a name", c.Dir, c.Host)
 	}
 	if c.UIDs == (UIDRange{}) {
-		uidMap, _ := os.ReadFile("/proc/self/uid_map") // without user namespaces there is none
+		uidMap, _ := os.ReadFile("/proc/self/uid_map") // the file is missing on kernels without user namespaces
 		c.UIDs = defaultUIDs(string(uidMap))
 	}
 	if c.UIDs.First == 0 || c.UIDs.Last < c.UIDs.First {
@@ -74,7 +74,7 @@ type Driver struct {
 	cfg          Config
 	log          *slog.Logger
 	bootID       string
-	tag          string // identifies this data directory in marks and cgroup names
+	tag          string // hash of data_dir; part of the copies' environment marks and of cgroup names
 	isRoot       bool   // the agent is root, so copies can get users of their own
 	oomProtected bool   // the agent is protected from the OOM killer, and copies must not inherit that
 	null         *os.File
@@ -91,17 +91,17 @@ type Driver struct {
 	// Only tests set these fields.
 	keepClass  bool   // copies inherit the agent's scheduling class
 	shareTable bool   // force launchers to share the agent's descriptor table
-	afterFork  func() // called between an exec and its record
+	afterFork  func() // called after a copy's exec, before its run record is written
 
 	closing chan struct{}
-	wg      sync.WaitGroup // launchers, watchers, sweeps
+	wg      sync.WaitGroup // goroutines that launch copies, watch for exits and kill leftover processes
 
 	mu           sync.Mutex
 	closed       bool
 	copies       map[workload.CopyID]*copySlot
-	launchers    [2]chan *launchRequest // plain, confined; nil until first used
+	launchers    [2]chan *launchRequest // queues of the unconfined and the confined launcher thread; nil until first used
 	checks       uint64
-	marksToSweep []string                   // marks (see NonceVar) of ended starts, whose processes are still to be killed
+	marksToSweep []string                   // NonceVar values of ended runs, whose leftover processes must still be killed
 	displaced    map[workload.CopyID]string // adopted copies that write to outdated paths, with the reason
 }
 
@@ -111,9 +111,9 @@ type copySlot struct {
 	mu      sync.Mutex
 	prep    *preparedStart
 	live    *handle
-	orphans []string                          // marks of earlier starts that may have left processes
-	latest  atomic.Pointer[workload.Instance] // the latest instance, which checks read without mu; nil if there is none
-	gate    pauses.Gate                       // has its own lock; a caller passes the gate before it takes mu
+	orphans []string                          // NonceVar values of earlier starts that may have left processes behind
+	latest  atomic.Pointer[workload.Instance] // the copy's latest instance, or nil; health checks read it without mu
+	gate    pauses.Gate                       // serializes pauses with starts and stops; enter it before locking mu
 }
 
 // New opens the driver. It starts nothing. As a side effect on the whole

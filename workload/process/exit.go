@@ -30,12 +30,12 @@ func hasExited(pidfd int) bool {
 	}
 }
 
-// read returns the exit of a process that has ended, and whether it is a child of the agent. For a child it uses waitid,
-// but does not reap, so that a restart need not wait for that. For an adopted copy it asks the kernel by pidfd, or reads
-// /proc/PID/stat if the new parent has not reaped the process yet. On an old kernel with a quick parent the exit stays
-// unknown.
+// read returns the exit status of a process that has ended, and whether it is a child of the agent. For a child it uses
+// waitid, but does not reap, so that a restart need not wait for that. For an adopted copy it asks the kernel by pidfd, or
+// reads /proc/PID/stat if the new parent has not reaped the process yet. If the kernel is old and the process is already
+// reaped, the status stays unknown.
 func (r exitReader) read(pidfd, pid int, start uint64) (e workload.Exit, child bool) {
-	if e, ok := waitExit(pidfd); ok {
+	if e, ok := peekChildExitStatus(pidfd); ok {
 		return e, true
 	}
 	if e, ok := r.readViaPidfdInfo(pidfd); ok {
@@ -44,13 +44,13 @@ func (r exitReader) read(pidfd, pid int, start uint64) (e workload.Exit, child b
 	if st, err := program.ReadStat(pid); err == nil && st.Start == start && !st.Running() && st.ExitKnown {
 		return exitOf(st.Exit), false
 	}
-	e, _ = r.readViaPidfdInfo(pidfd) // reaped between the two reads
+	e, _ = r.readViaPidfdInfo(pidfd) // try again: the process may have been reaped since the first try
 	return e, false
 }
 
-// waitExit reads the exit of a child without reaping it. It uses the pidfd, because the pid alone could belong to
+// peekChildExitStatus reads the exit status of a child without reaping it. It uses the pidfd, because the pid alone could belong to
 // another child by now.
-func waitExit(pidfd int) (workload.Exit, bool) {
+func peekChildExitStatus(pidfd int) (workload.Exit, bool) {
 	var info unix.Siginfo
 	err := ignoreEINTR(func() error {
 		return unix.Waitid(unix.P_PIDFD, pidfd, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
@@ -64,7 +64,7 @@ func waitExit(pidfd int) (workload.Exit, bool) {
 	return workload.Exit{Known: true, Signal: syscall.Signal(siStatus(&info))}, true
 }
 
-const cldExited = 1 // CLD_EXITED; other ends are by a signal
+const cldExited = 1 // CLD_EXITED; any other si_code means that a signal ended the child
 
 // siStatus reads the field si_status, which x/sys hides in padding. Its offset is 24 on 64-bit Linux.
 func siStatus(info *unix.Siginfo) int {
@@ -109,8 +109,8 @@ func signalGroup(pidfd, pid int, start uint64, sig syscall.Signal) error {
 	if !errors.Is(err, unix.EINVAL) {
 		return err
 	}
-	// A kernel before 6.9. The group id is not reused while the leader exists, so
-	// check the leader as late as possible.
+	// Kernels before 6.9 cannot signal a process group by pidfd. The group id is not reused while the group's leader exists,
+	// so check the leader right before the kill.
 	if st, err := program.ReadStat(pid); err != nil || st.Start != start {
 		return unix.ESRCH
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// processSet is all processes of one start of a copy. With a cgroup these are its members. Without one they are searched
-// for: the session and process group of the main process while that lives, every process that carries the start's mark
-// (see NonceVar), the descendants of all these, and every process once seen as a member. A process escapes if it leaves
-// the session, loses its parents and wipes the mark from its environment between two scans; only a cgroup prevents that.
+// processSet is all processes of one start of a copy. With a cgroup these are its members. Without one, /proc is scanned for
+// the session and process group of the living main process, for processes with this start's environment mark (NonceVar), and
+// for all their descendants. A process that was found once stays a member. A process escapes if it leaves the session, loses
+// its parents and wipes the mark between two scans; only a cgroup prevents that.
 type processSet struct {
 	cg      *program.Cgroup
 	leader  int
-	start   uint64 // start time of the leader
+	start   uint64 // start time of the copy's main process, in clock ticks since boot
 	mark    string
 	tracked map[int]uint64 // pid → start time of each known member
 }

@@ -21,33 +21,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// handle is one running process of a copy. A goroutine waits for its pidfd in
-// the runtime's poller; no thread does.
+// handle is one running process of a copy. A goroutine waits for its pidfd in the Go runtime's poller, so the wait blocks no
+// OS thread.
 type handle struct {
 	inst     workload.Instance
 	mark     string
-	begun    time.Time // zero if adopted
+	begun    time.Time // when this driver started the process; zero if it was adopted
 	pidfd    *os.File
 	exited   chan workload.Exit
-	gone     atomic.Bool   // set just before the exit is sent to exited; the next start may then begin
-	ended    chan struct{} // closed after the exit was sent to exited, or after release
+	gone     atomic.Bool   // set just before the exit status is delivered; the next start may then begin
+	ended    chan struct{} // closed once the exit status is delivered, or the driver stops watching
 	driver   *Driver
 	isCheck  bool   // the process is a health check or an attached command
 	isKeeper bool   // the process is the copy's keeper (see package keeper)
-	cgroup   string // for a keeper: the path of the copy's cgroup, which the keeper may recreate; or empty
+	cgroup   string // path of the copy's cgroup; set only for a keeper, which may recreate the cgroup
 
 	init      *container.Init // the container's init process, if this driver has started one
-	leaveGate func()          // for a check: removes it from later pauses of the copy
+	leaveGate func()          // removes a finished check or command from later pauses of the copy
 
 	mu       sync.Mutex
-	group    processSet // its tracked set is guarded by mu
+	group    processSet // all processes of this start; mu guards group.tracked
 	stopping bool       // a Stop is under way, so remaining processes get their grace period
 	dead     bool       // the first process has ended
-	retired  bool       // the cgroup now belongs to the next start
+	retired  bool       // the cgroup now belongs to the copy's next start, so it must not be killed
 	released bool       // the driver is closed and has stopped waiting for the exit
 }
 
-// newHandle returns the handle of start n of a copy. It owns pidfd, and closes it on an error.
+// newHandle returns the handle for the process of a copy's nth start. It takes ownership of pidfd, and closes it on an
+// error.
 func (d *Driver) newHandle(spec workload.Spec, n, pid, pidfd int, r runRecord) (*handle, error) {
 	st, err := program.ReadStat(pid)
 	if err == nil {
@@ -181,7 +182,8 @@ func (h *handle) readExitAndKillLeftovers() (e workload.Exit, child bool) {
 	return e, child
 }
 
-// explainOOM adds to the exit of the copy's main process, pid, whether the kernel killed it for lack of memory.
+// explainOOM returns the exit status e with its OOM field set if the kernel killed the copy for lack of memory. pid is the
+// copy's main process.
 func (h *handle) explainOOM(e workload.Exit, pid int) workload.Exit {
 	d, spec := h.driver, &h.inst.Spec
 	return d.oomLog.Explain(e, d.cgroupName()+"/"+copyName(spec.ID), spec.Memory, pid)
@@ -190,9 +192,9 @@ func (h *handle) explainOOM(e workload.Exit, pid int) workload.Exit {
 // orphanKillTimeout limits how long a restart waits for the remaining processes of the last start to end.
 const orphanKillTimeout = 500 * time.Millisecond
 
-// killRemaining kills the processes that remain after the main process has exited. With a cgroup that costs one read in
-// the usual case that none remains. Without one the search takes milliseconds, so it is deferred until after the
-// restart, whose processes have another mark.
+// killRemaining kills the processes that remain after the main process has exited. With a cgroup that costs one read in the
+// usual case that none remains. Without one, searching /proc takes milliseconds, so it is deferred until after the restart.
+// The restarted processes are safe, because they have another environment mark (NonceVar).
 func (h *handle) killRemaining() {
 	if h.isKeeper {
 		h.killLeftoversOfKeeper()
@@ -250,7 +252,7 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	h.mu.Lock()
 	h.stopping = true
 	if h.group.cg == nil && !h.dead && !h.released {
-		_ = h.group.scan() // while the first process lives, its session identifies the members
+		_ = h.group.scan() // scan now: members can be found by session only while the main process lives
 	}
 	h.mu.Unlock()
 
@@ -293,8 +295,8 @@ func (h *handle) stopError(err error) error {
 	return fmt.Errorf("stop %s: %w", h.inst.Spec.ID, err)
 }
 
-// awaitGracefulExit waits up to grace for the copy's processes to exit. It returns only errors of ctx. Workers outside
-// of the process group get sig only after the main process has ended, which may stop them in its own order.
+// awaitGracefulExit waits up to grace for the copy's processes to exit. It returns only errors of ctx. Processes outside of
+// the main process's group get sig only after the main process has ended, so that it can stop its workers in its own order.
 func (h *handle) awaitGracefulExit(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	inTime, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
@@ -322,8 +324,8 @@ func (h *handle) groupAlive() (bool, error) {
 	return h.aliveLocked()
 }
 
-// aliveLocked reports whether any process of this start runs. It is false for a retired or released handle. The caller
-// holds mu.
+// aliveLocked reports whether any process of this start runs. It is false once the cgroup belongs to the next start, or the
+// driver is closed. The caller holds mu.
 func (h *handle) aliveLocked() (bool, error) {
 	if h.retired || h.released {
 		return false, nil

@@ -16,15 +16,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// imageCopy has the extra parts of a prepared start if the copy runs a container image.
-type imageCopy struct {
+// preparedContainer has the extra parts of a prepared start if the copy runs a container image.
+type preparedContainer struct {
 	host  *container.Host
 	plan  *container.Plan
-	ready bool                 // its directories are prepared
-	ns    *container.Namespace // kept for restarts; nil before the first start, and under a keeper
+	ready bool                 // the container's directories have been prepared
+	ns    *container.Namespace // mount namespace, reused by restarts; nil before the first start or with a keeper
 
 	secrets        string        // directory of the copy's secrets; empty if it has none
-	mountedSecrets fs.FileInfo   // the secrets directory that ns has mounted; it is recreated after the copy was stopped
+	mountedSecrets fs.FileInfo   // secrets directory as mounted in ns, to detect that a stop has led to a new one
 	sources        []fs.FileInfo // the bind sources that ns has mounted
 }
 
@@ -39,13 +39,13 @@ func prepareImage(d *Driver, p *preparedStart) error {
 	if err != nil {
 		return err
 	}
-	p.image, p.argv, p.user = &imageCopy{host: d.dirs.containers, plan: plan, secrets: at.Secrets}, p.spec.RevealAll(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
-	p.env = fixedEnviron(p.spec, plan.WithEnv(p.spec).Environ(d.cfg.Host, 0, at.State))
+	p.image, p.argv, p.user = &preparedContainer{host: d.dirs.containers, plan: plan, secrets: at.Secrets}, p.spec.RevealAll(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
+	p.env = environForAllStarts(p.spec, plan.WithEnv(p.spec).Environ(d.cfg.Host, 0, at.State))
 	return nil
 }
 
 // prepareDirs prepares the directories of a copy that does not run, before its first start.
-func (c *imageCopy) prepareDirs() (err error) {
+func (c *preparedContainer) prepareDirs() (err error) {
 	if !c.ready {
 		err = c.host.Prepare(c.plan)
 		c.ready = err == nil
@@ -55,7 +55,7 @@ func (c *imageCopy) prepareDirs() (err error) {
 
 // start starts the copy's process in its container. It builds the mount namespace at the first start, and again if the
 // secrets directory or a bind source was replaced.
-func (c *imageCopy) start(l *launchRequest, proc container.Process) (err error) {
+func (c *preparedContainer) start(l *launchRequest, proc container.Process) (err error) {
 	if !c.ready {
 		defer c.plan.RemoveEarlier()
 	}
@@ -123,9 +123,9 @@ func explainImageStartError(id workload.CopyID, err error) error {
 	return container.Explain(id, err)
 }
 
-// inImage reports whether the process runs in a container of this driver: it has its own root directory, in which it
+// runsInContainer reports whether the process runs in a container of this driver: it has its own root directory, in which it
 // sees the STATE_DIR of its copy.
-func (m markedProcess) inImage(d *Driver) bool {
+func (m markedProcess) runsInContainer(d *Driver) bool {
 	id, ok := m.copyID()
 	if !ok {
 		return false
@@ -134,5 +134,6 @@ func (m markedProcess) inImage(d *Driver) bool {
 	return program.SameFile(root+d.StateDir(id), d.StateDir(id)) && !program.SameFile(root+d.cfg.Dir, d.cfg.Dir)
 }
 
-// SetNeighbours sets the names in the hosts files of copies; see container.Host.SetNeighbours.
+// SetNeighbours sets the source of the names that are listed in the /etc/hosts files of copies that run images; see
+// container.Host.SetNeighbours.
 func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }

@@ -33,7 +33,7 @@ type launchRequest struct {
 	restart bool // the launch is a restart; see yieldAfterRestart
 
 	pid      int
-	pidfd    int // of pid
+	pidfd    int // pidfd of the started process
 	executed time.Time
 	err      error
 	done     chan struct{}
@@ -52,7 +52,7 @@ func (l *launchRequest) yieldAfterRestart() {
 	}
 }
 
-// newLaunchRequest returns the launch of a copy, or of a command next to it. own is the copy's directory.
+// newLaunchRequest returns the request to fork and exec a copy, or a command next to it.
 func (p *preparedStart) newLaunchRequest(attr *syscall.ProcAttr, copyDir string) *launchRequest {
 	return &launchRequest{
 		path: p.path, argv: p.argv, attr: attr,
@@ -63,7 +63,7 @@ func (p *preparedStart) newLaunchRequest(attr *syscall.ProcAttr, copyDir string)
 // Kinds of launcher threads.
 const (
 	plain    = iota // copies that run as root and keep all privileges
-	confined        // all others: no new privileges, no capability can come back
+	confined        // for non-root copies: sets no_new_privs and drops capabilities for good
 )
 
 // fork runs l on the launcher thread of the given kind. Go's fork/exec cannot set no_new_privs, the bounding set or the
@@ -79,8 +79,8 @@ func (d *Driver) fork(kind int, l *launchRequest) error {
 		return l.err
 	}
 
-	// A pidfd made by the fork would be in the launcher's table. The pid cannot have
-	// been reused, because only the agent reaps it.
+	// Open the pidfd here, because one from the fork would be in the launcher thread's private descriptor table. The pid
+	// cannot have been reused, because only the agent reaps the child.
 	var err error
 	if l.pidfd, err = unix.PidfdOpen(l.pid, 0); err != nil {
 		killAndReap(l.pid)

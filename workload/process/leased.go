@@ -74,8 +74,9 @@ func (p keeperProcess) End(ctx context.Context) error {
 	}
 }
 
-// startLeased starts a keeper, records it and has it start the copy. The caller holds the slot's lock.
-func (d *Driver) startLeased(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
+// startUnderKeeper starts a copy that runs under a lease. It starts a keeper process, records that process, and asks it to start
+// the copy. The caller holds the slot's lock.
+func (d *Driver) startUnderKeeper(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
 	p := s.prep
 	if err := keeper.MayStart(*spec.Lease); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
@@ -157,7 +158,7 @@ func (d *Driver) startKeeper(p *preparedStart, n int) (*handle, error) {
 		killAndReap(l.pid)
 		return nil, fmt.Errorf("watch its keeper: %w", err)
 	}
-	h.begun, h.isKeeper, h.cgroup = r.Since, true, p.groupPath()
+	h.begun, h.isKeeper, h.cgroup = r.Since, true, p.cgroupPath()
 
 	p.nextMark = ""
 	r.Pid, r.StartTime = l.pid, h.inst.StartTime
@@ -173,7 +174,7 @@ func (d *Driver) startKeeper(p *preparedStart, n int) (*handle, error) {
 	return h, nil
 }
 
-func (p *preparedStart) groupPath() string {
+func (p *preparedStart) cgroupPath() string {
 	if p.cg == nil {
 		return ""
 	}
@@ -190,7 +191,7 @@ func (d *Driver) keeperProgram(p *preparedStart, spec workload.Spec, mark string
 	}
 	order := keeper.Program{
 		Path: p.path, Argv: p.argv, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
-		Plain: p.user.launcherKind() == plain, Cgroup: p.groupPath(), Attach: p.v1ProcsFiles,
+		Plain: p.user.launcherKind() == plain, Cgroup: p.cgroupPath(), Attach: p.v1ProcsFiles,
 	}
 	if p.image != nil {
 		order.Image, order.Plain = p.image.plan, true
@@ -228,7 +229,7 @@ func (h *handle) killLeftoversOfKeeper() {
 		case <-done:
 		}
 	}) {
-		return // the driver is closed; Adopt of the next agent process kills them
+		return // the driver is closed; the next agent kills the leftover processes in Adopt
 	}
 	if err := killKeeperOrphans(ctx, h.cgroup, h.mark); err != nil {
 		h.driver.log.Warn("kill the orphans of a keeper", "copy", h.inst.Spec.ID.String(), "error", err)
@@ -250,8 +251,8 @@ func killKeeperOrphans(ctx context.Context, path, mark string) error {
 	return (&processSet{cg: cg}).killAndWait(ctx)
 }
 
-// clearDeadKeeper kills the orphans of a recorded keeper that has ended.
-func (a *adoption) clearDeadKeeper(ctx context.Context, id workload.CopyID, r runRecord) error {
+// killOrphansOfDeadKeeper kills the orphans of a recorded keeper that has ended.
+func (a *adoption) killOrphansOfDeadKeeper(ctx context.Context, id workload.CopyID, r runRecord) error {
 	s, err := readSpec(a.d.dirs.recordDir(id), r.Spec)
 	if err != nil || s.Spec.Lease == nil || r.Nonce == "" {
 		return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
-// pausedFile exists in a copy's record directory while the copy is paused. Without it, the next agent could not
-// distinguish a pause from an operator's SIGSTOP or freeze.
+// pausedFile is a file that exists in a copy's record directory while the copy is paused. Without it, the next agent could
+// not distinguish a pause from an operator's SIGSTOP or cgroup freeze.
 const pausedFile = "paused"
 
 // Pause implements workload.Pauser.
@@ -65,8 +65,8 @@ func (h *handle) process() pauses.Process {
 	return pauses.Process{Pid: h.inst.Pid, Start: h.inst.StartTime}
 }
 
-// startPauseGuard implements pauses.StartGuard. The guard stays in the agent's cgroup: a kill of that
-// group also ends the copies, which are below it.
+// startPauseGuard implements pauses.StartGuard. The guard process can stay in the agent's cgroup. If that cgroup is killed,
+// no copy is left paused, because the copies' cgroups lie below it and are killed too.
 func (d *Driver) startPauseGuard(_ context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
@@ -85,7 +85,7 @@ func (d *Driver) startPauseGuard(_ context.Context, socket *os.File) (kill func(
 	return kill, nil
 }
 
-// interruptPause ends a pause of the copy, and admits no other before done is called.
+// interruptPause ends any pause of the copy, and blocks new pauses until the returned function is called.
 func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	s, err := d.slot(id)
 	if err != nil {
@@ -94,9 +94,9 @@ func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	return s.gate.Interrupt(why)
 }
 
-// resumeAdopted resumes an adopted copy that stayed paused because the pause's guard process was killed together with
+// resumeIfLeftPaused resumes an adopted copy that stayed paused because the pause's guard process was killed together with
 // the last agent.
-func (h *handle) resumeAdopted(cgroup string) {
+func (h *handle) resumeIfLeftPaused(cgroup string) {
 	if os.Remove(filepath.Join(h.driver.dirs.recordDir(h.inst.Spec.ID), pausedFile)) == nil {
 		pauses.Part{Group: cgroup, Mark: NonceVar + "=" + h.mark, Leader: h.process()}.Resume()
 	}

@@ -26,21 +26,21 @@ import (
 // restart is little more than the exec.
 type preparedStart struct {
 	spec         workload.Spec
-	path         string // of the program that is executed
+	path         string // path of the program to execute
 	argv         []string
 	dir          string
-	env          []string // without GANGLION_START and NonceVar
+	env          []string // environment, without the per-start variables GANGLION_START and NonceVar
 	user         *account
 	out          [2]*os.File
-	run          *os.File // the record of the last start
-	hash         string   // of the spec file
-	nextMark     string   // the recorded mark of the next start; empty if none is recorded
+	run          *os.File // open run file, which records the copy's latest start
+	hash         string   // hash in the name of the file that stores the spec
+	nextMark     string   // NonceVar value already recorded for the next start; empty if there is none
 	neverStarted bool     // this spec was not started yet, so older spec files are still kept
 	cg           *program.Cgroup
-	v1ProcsFiles []string // v1 groups to put the copy into after its start
+	v1ProcsFiles []string // cgroup.procs files of the v1 cgroups that the copy joins after its start
 
-	image    *imageCopy // nil if the copy runs no image
-	terminal string     // path of the terminal, for a command in a container
+	image    *preparedContainer // nil if the copy runs no image
+	terminal string             // path of the terminal, for a command in a container
 }
 
 // close releases the files, the namespace and the cgroup of a prepared start. p may be nil.
@@ -130,12 +130,12 @@ func (d *Driver) environ(spec workload.Spec) []string {
 	if !d.isRoot {
 		name = strconv.Itoa(os.Geteuid())
 	}
-	return fixedEnviron(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
+	return environForAllStarts(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
 }
 
-// fixedEnviron returns the variables that all starts share: env with the secrets of spec, and
+// environForAllStarts returns the variables that all starts share: env with the secrets of spec, and
 // without GANGLION_START.
-func fixedEnviron(spec workload.Spec, env []string) []string {
+func environForAllStarts(spec workload.Spec, env []string) []string {
 	return slices.DeleteFunc(spec.WithSecretEnviron(env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
@@ -175,7 +175,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		return nil, fmt.Errorf("start %s: the copy is already running as process %d", spec.ID, s.live.inst.Pid)
 	}
 
-	if err := d.clearSlot(ctx, s); err != nil {
+	if err := d.cleanUpEarlierStarts(ctx, s); err != nil {
 		return nil, fmt.Errorf("start %s: kill the orphans of an earlier start: %w", spec.ID, err)
 	}
 	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
@@ -190,7 +190,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	}
 
 	if spec.Lease != nil {
-		h, err := d.startLeased(ctx, s, spec, n)
+		h, err := d.startUnderKeeper(ctx, s, spec, n)
 		if err != nil {
 			return nil, s.dropPreparedStart(err)
 		}
@@ -213,9 +213,9 @@ func (s *copySlot) dropPreparedStart(err error) error {
 	return err
 }
 
-// clearSlot kills the processes of a copy's earlier starts, and retires their handle so that it cannot kill the next
-// start. After an ordinary exit there is nothing to kill.
-func (d *Driver) clearSlot(ctx context.Context, s *copySlot) error {
+// cleanUpEarlierStarts kills the processes left from a copy's earlier starts. It also detaches the old handle from the cgroup, so that
+// the handle cannot kill the next start. After an ordinary exit there is nothing to kill.
+func (d *Driver) cleanUpEarlierStarts(ctx context.Context, s *copySlot) error {
 	if s.live != nil {
 		if err := s.live.detachFromCgroup(ctx); err != nil {
 			return err
@@ -235,7 +235,7 @@ func (d *Driver) replacePreparedStart(ctx context.Context, s *copySlot, spec wor
 			return err
 		}
 	}
-	if err := d.dirs.removeRuntimeDir(spec.ID, d.bootID); err != nil { // of an earlier spec
+	if err := d.dirs.removeRuntimeDir(spec.ID, d.bootID); err != nil { // an earlier spec may have left a runtime directory
 		return fmt.Errorf("start %s: %w", spec.ID, err)
 	}
 
@@ -247,7 +247,7 @@ func (d *Driver) replacePreparedStart(ctx context.Context, s *copySlot, spec wor
 	s.prep = p
 	if old != nil {
 		if p.cg != nil && old.cg != nil {
-			old.cg.Close() // the same group, to be kept
+			old.cg.Close() // close without removing: the new prepared start uses the same cgroup
 			old.cg = nil
 		}
 		old.close()
@@ -305,8 +305,9 @@ func (d *Driver) start(p *preparedStart, n int) (*handle, error) {
 	return h, nil
 }
 
-// recordRun writes r together with a new mark (see NonceVar) for the next start, unless such a mark is already recorded.
-// A disk that refuses writes does not prevent the start: the next agent process finds such a copy by its mark.
+// recordRun writes r to the copy's run file, with a new environment mark (NonceVar) for the next start. It does nothing if
+// such a mark is already recorded. A disk that refuses writes does not prevent the start, because the next agent process can
+// find the copy by its mark.
 func (d *Driver) recordRun(p *preparedStart, r runRecord) error {
 	if p.nextMark != "" {
 		return nil
@@ -322,7 +323,7 @@ func (d *Driver) recordRun(p *preparedStart, r runRecord) error {
 	return nil
 }
 
-// recordStop records that a copy was stopped and none was started after it, and removes its runtime directory.
+// recordStop records that a copy was stopped and that no restart follows, and removes its runtime directory.
 func (d *Driver) recordStop(h *handle) {
 	s, err := d.slot(h.inst.Spec.ID)
 	if err != nil || h.isCheck {
@@ -363,7 +364,7 @@ func (d *Driver) afterStart(p *preparedStart, pid int) {
 	}
 }
 
-// procAttr returns the process attributes for start n.
+// procAttr returns the process attributes for the copy's nth start.
 func (p *preparedStart) procAttr(null *os.File, n int, nonce string) *syscall.ProcAttr {
 	env := make([]string, 0, len(p.env)+2)
 	env = append(env, NonceVar+"="+nonce) // first, so that a search of the environment finds it soonest

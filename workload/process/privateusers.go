@@ -75,7 +75,7 @@ func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*priv
 		return nil, fmt.Errorf("read user ids: %w", err)
 	}
 	for _, app := range slices.Sorted(maps.Keys(recorded)) {
-		if (workload.CopyID{App: app}).Valid() { // an older release keeps the file's header as an app
+		if (workload.CopyID{App: app}).Valid() { // an older release may have saved the file's format header as if it were an app
 			u.claimLocked(app, recorded[app])
 		}
 	}

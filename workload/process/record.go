@@ -38,9 +38,9 @@ const recordFormat = 1
 // killed. The record need not survive a reboot: no copy runs then, and the boot id shows that.
 const runBytes = 1024
 
-// runRecord describes the last start of a copy, and has the mark (see NonceVar) that the next start will carry. So a
-// restart needs no write between the exit and the exec, where a busy disk could delay it. If the recorded process is
-// gone, the copy may have been restarted, and Adopt looks for the next mark.
+// runRecord describes the last start of a copy. It also stores in advance the environment mark (NonceVar) of the next start,
+// so that a restart needs no disk write between the exit and the exec, where a busy disk could delay it. If the recorded
+// process is gone, Adopt searches for a restarted process with that mark.
 type runRecord struct {
 	Boot      string    `json:"boot"`
 	Spec      string    `json:"spec,omitempty"` // hash of the spec file
@@ -52,7 +52,8 @@ type runRecord struct {
 	Next      nextStart `json:"next,omitzero"`
 }
 
-// nextStart identifies a copy's next start, which may come at any moment. It is zero if the copy was stopped.
+// nextStart has the spec hash and the environment mark that a copy's next restart will use. It is zero if the copy was
+// stopped.
 type nextStart struct {
 	Spec  string `json:"spec"`
 	Nonce string `json:"nonce"`

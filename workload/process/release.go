@@ -23,7 +23,7 @@ func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	if s.prep == nil || s.live == nil || !s.live.gone.Load() {
 		return nil
 	}
-	if err := d.clearSlot(ctx, s); err != nil {
+	if err := d.cleanUpEarlierStarts(ctx, s); err != nil {
 		return fmt.Errorf("release %s: kill orphans: %w", id, err)
 	}
 	d.out.Release(id)

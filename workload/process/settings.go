@@ -28,7 +28,7 @@ func (p *preparedStart) resolveCommand(own string) (err error) {
 	}
 	p.argv = spec.RevealAll(spec.Command)
 
-	limits, err := limitFlags(spec.Settings)
+	limits, err := prlimitFlags(spec.Settings)
 	if err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
@@ -43,8 +43,8 @@ func (p *preparedStart) resolveCommand(own string) (err error) {
 	return nil
 }
 
-// limitFlags returns the flags of prlimit(1) that a copy needs.
-func limitFlags(s workload.Settings) (flags []string, err error) {
+// prlimitFlags returns the flags of prlimit(1) that a copy needs.
+func prlimitFlags(s workload.Settings) (flags []string, err error) {
 	var limit unix.Rlimit
 	if files := s.OpenFiles; files != 0 {
 		if err = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err == nil && uint64(files) > limit.Max {
@@ -62,8 +62,8 @@ func limitFlags(s workload.Settings) (flags []string, err error) {
 	return flags, err
 }
 
-// claimFile is a symlink in the record directory of a copy that has a runtime directory. Its target is the boot id and
-// the runtime directory's path, so that any later agent of this boot can remove that directory.
+// claimFile is the name of a symlink in a copy's record directory that records the copy's runtime directory. The link's
+// target has the boot id and that directory's path, so that a later agent of the same boot can remove the directory.
 const claimFile = "runtime-dir"
 
 // makeRuntimeDir makes an empty runtime directory for a stopped copy.
@@ -80,7 +80,7 @@ func (d dirs) makeRuntimeDir(p *preparedStart, boot string) error {
 		return err
 	}
 
-	// A link is made in one step, so an agent that dies leaves no partial claim.
+	// Creating a symlink is atomic, so an agent that dies leaves no partial record.
 	err := os.Symlink(boot+" "+path, filepath.Join(d.recordDir(id), claimFile))
 	if err == nil {
 		err = program.MountPoint(path)

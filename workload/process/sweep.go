@@ -14,9 +14,9 @@ import (
 // sweepDelay postpones the search for orphans, so that it does not slow down the restart.
 const sweepDelay = 250 * time.Millisecond
 
-// scheduleOrphanKill schedules the kill of all processes with the mark of an ended start.
-// One search serves several marks, however fast copies crash. If the driver is
-// closed first, Adopt of the next agent process finds the processes.
+// scheduleOrphanKill schedules the kill of all processes that have the environment mark (NonceVar) of an ended start. Marks
+// are batched into one search of /proc, however fast copies crash. If the driver is closed first, the next agent process
+// finds the processes in Adopt.
 func (d *Driver) scheduleOrphanKill(mark string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -67,10 +67,10 @@ const unreadableTimeout = 5 * time.Second
 // process is unreadable, but the process still holds files, locks and ports. So the search waits for the processes that
 // it killed, and for those that were unreadable in the first scan or in a scan after a kill.
 type orphanSearch struct {
-	marks       []string // they may have any tag, because data_dir may have been moved
+	marks       []string // NonceVar values to kill; their data_dir tag may be outdated after a move
 	begun       time.Time
 	mayHaveMore bool           // there may be orphans that no scan has seen
-	killed      map[int]uint64 // pid → start time
+	killed      map[int]uint64 // start times of killed processes that have not exited yet, by pid
 	unreadable  map[int]uint64 // processes whose environment was unreadable
 }
 
@@ -96,7 +96,7 @@ func (r *orphanSearch) kill() (done bool, err error) {
 		if err != nil || !st.Running() || !slices.Contains(r.marks, m.nonce) {
 			continue
 		}
-		r.mayHaveMore = true // it may have forked since
+		r.mayHaveMore = true // the process may have forked since the scan
 		r.killed[m.pid] = st.Start
 		program.KillExact(m.pid, st.Start)
 	}

@@ -26,12 +26,12 @@ type fdTable struct {
 	agent int // pidfd of the agent's process, for fetching descriptors with pidfd_getfd
 }
 
-// errShared says that the launcher has to share the agent's table.
+// errShared means that a launcher thread cannot get a descriptor table of its own, and has to share the agent's.
 var errShared = errors.New("the launcher shares the agent's descriptors")
 
-// newFDTable gives the calling thread its own descriptor table. The thread must be locked, must not be the main thread
-// and must end with its goroutine. After errShared nothing has changed, and another thread would fail too. After any
-// other error the thread must end, and another may succeed.
+// newFDTable gives the calling thread its own descriptor table. The thread must be locked, must not be the main thread and
+// must end with its goroutine. The error errShared is permanent, and leaves the thread unchanged. After any other error the
+// thread must end, but a retry on a new thread may succeed.
 func newFDTable() (*fdTable, error) {
 	keep, err := pollerDescriptors()
 	if err != nil {
@@ -41,7 +41,7 @@ func newFDTable() (*fdTable, error) {
 		return nil, wrapIfPermanentError(err)
 	}
 
-	last := keep[len(keep)-1] // higher descriptors are not even copied
+	last := keep[len(keep)-1] // descriptors above this one are not copied into the new table
 	if err := unix.CloseRange(uint(last+1), math.MaxInt32, unix.CLOSE_RANGE_UNSHARE); err != nil {
 		return nil, wrapIfPermanentError(err)
 	}
@@ -71,13 +71,11 @@ func wrapIfPermanentError(err error) error {
 	return fmt.Errorf("%w: %w", errShared, err)
 }
 
-// pollerDescriptors finds the descriptors of the runtime's poller, in ascending
-// order. The runtime uses them on any thread, launchers included: a goroutine that
-// ends a garbage collection polls, and one that sets a timer wakes the poller. The
-// runtime's cannot be distinguished from others of the same kind, and keeping
-// those does no harm.
+// pollerDescriptors returns the descriptors of the Go runtime's poller, in ascending order. Launcher threads must keep them,
+// because the runtime uses them on any thread: it polls at the end of a garbage collection, and wakes the poller when a
+// timer is set. The result includes all other epoll and eventfd descriptors, which cannot be distinguished and do no harm.
 func pollerDescriptors() ([]int, error) {
-	r, w, err := os.Pipe() // so that there is a poller
+	r, w, err := os.Pipe() // opening a pipe makes the runtime create its poller
 	if err != nil {
 		return nil, err
 	}

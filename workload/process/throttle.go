@@ -136,7 +136,7 @@ func (c *cgroups) throttleV1(s *copySlot, quota string) error {
 // processes returns the pids of the copy. It is called with the slot's lock held.
 func (s *copySlot) processes() (map[int]bool, error) {
 	if s.prep.cg != nil {
-		return procsOf(s.prep.cg.Path)
+		return pidsInCgroup(s.prep.cg.Path)
 	}
 	h := s.live
 	h.mu.Lock()
@@ -156,7 +156,7 @@ func (s *copySlot) processes() (map[int]bool, error) {
 
 // moveToCgroup moves processes into a group, and returns how many were not in it before.
 func moveToCgroup(dir string, all map[int]bool) (moved int, err error) {
-	in, err := procsOf(dir)
+	in, err := pidsInCgroup(dir)
 	if err != nil {
 		return 0, err
 	}
@@ -165,7 +165,7 @@ func moveToCgroup(dir string, all map[int]bool) (moved int, err error) {
 			continue
 		}
 		switch err := writeCgroupFile(dir, "cgroup.procs", strconv.Itoa(pid)); {
-		case errors.Is(err, syscall.ESRCH): // it has ended
+		case errors.Is(err, syscall.ESRCH): // the process has exited
 		case err != nil:
 			return moved, err
 		default:
@@ -175,7 +175,7 @@ func moveToCgroup(dir string, all map[int]bool) (moved int, err error) {
 	return moved, nil
 }
 
-func procsOf(dir string) (map[int]bool, error) {
+func pidsInCgroup(dir string) (map[int]bool, error) {
 	b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if err != nil {
 		return nil, err
@@ -189,8 +189,8 @@ func procsOf(dir string) (map[int]bool, error) {
 	return pids, nil
 }
 
-// unthrottleV1 removes a group that was made only for a throttle. Its processes
-// return to the group of copies without a limit.
+// unthrottleV1 removes a v1 cpu cgroup that was made only to throttle a copy. Its processes return to the cgroup in which
+// copies without a CPU limit run.
 func (c *cgroups) unthrottleV1(name string) error {
 	if c.v1cpu == "" {
 		return nil
@@ -198,14 +198,14 @@ func (c *cgroups) unthrottleV1(name string) error {
 	dir := filepath.Join(c.v1cpu, name)
 	err := writeCgroupFile(dir, "cpu.cfs_quota_us", "-1")
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // there was none
+		return nil // the copy has no such cgroup
 	}
 	if err != nil {
 		return err
 	}
 
 	for range maxMoveRounds {
-		all, err := procsOf(dir)
+		all, err := pidsInCgroup(dir)
 		if err != nil {
 			return err
 		}

@@ -66,7 +66,7 @@ func TestThrottle(t *testing.T) {
 	}
 	awaitThrottled(t, quotaGroup(d, s.ID))
 	children := 0
-	in, err := procsOf(quotaGroup(d, s.ID))
+	in, err := pidsInCgroup(quotaGroup(d, s.ID))
 	for pid := range in {
 		if st, err := program.ReadStat(pid); err == nil && st.Parent == h.inst.Pid {
 			children++
@@ -118,7 +118,7 @@ func TestThrottleBelowTheLimit(t *testing.T) {
 			t.Errorf("throttled to %v: quota %s, want %s", c.cpu, q, c.want)
 		}
 	}
-	if in, err := procsOf(quotaGroup(d, s.ID)); err != nil || !in[h.inst.Pid] {
+	if in, err := pidsInCgroup(quotaGroup(d, s.ID)); err != nil || !in[h.inst.Pid] {
 		t.Errorf("under its own limit: %v, %v", in, err)
 	}
 	stop(t, h, 0)

@@ -26,7 +26,7 @@ func (a *adoption) adoptUnrecorded(group []markedProcess) {
 		return
 	}
 	id, _ := group[i].copyID()
-	first, start := leaderOf(group)
+	first, start := oldestSessionLeader(group)
 	if first.pid != 0 && a.byID[id] == nil && a.d.isNewerThanRecord(id, mark, start) && a.adoptMarkedProcess(id, first, group[i], start) {
 		return
 	}
@@ -74,27 +74,28 @@ func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64
 		return err != nil
 	}
 	if generation == 0 {
-		return false // older releases give checks the same kind of mark as copies
+		return false // it may be a health check: older releases mark checks and copies alike
 	}
-	// Start times count in ticks of 10 ms, so two starts can share one.
+	// Start times have a resolution of 10 ms, so two starts can have the same time. The generation then decides.
 	_, recorded := parseProcessMark(r.Nonce)
 	return start > r.StartTime || start == r.StartTime && generation > recorded
 }
 
-// adoptMarkedProcess adopts an unrecorded copy whose main process is first. The details come from named, a process whose
-// environment names the copy. The two differ if first is a keeper.
+// adoptMarkedProcess adopts a copy that has no valid record. The parameter first is the process to watch. The parameter
+// named is a process whose environment identifies the copy and supplies its details. For a singleton they differ, because
+// the watched process is the keeper.
 func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedProcess, start uint64) bool {
-	s, rebuilt := a.d.specOf(id, named)
+	s, rebuilt := a.d.findOrRebuildSpec(id, named)
 	_, plain := first.copyID()
 	switch {
 	case plain:
 		s.Spec.Lease = nil
 	case s.Spec.Lease == nil:
-		s.Spec.Lease = &workload.Lease{} // the keeper knows the real lease
+		s.Spec.Lease = &workload.Lease{} // a placeholder: the keeper process has the real lease
 	}
 
-	if named.inImage(a.d) {
-		if s.Spec.Container == nil { // the spec was rebuilt; the next start brings the full one
+	if named.runsInContainer(a.d) {
+		if s.Spec.Container == nil { // the spec was rebuilt from the process; the next start supplies the full spec
 			s.Spec.Container = &workload.Container{}
 		}
 	} else if !a.d.runsAsCopyUser(&s.Spec, named.pid, rebuilt) {
@@ -116,8 +117,8 @@ func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedPro
 	return true
 }
 
-// specOf finds the spec of a marked process, or rebuilds it from the process.
-func (d *Driver) specOf(id workload.CopyID, m markedProcess) (s specRecord, rebuilt bool) {
+// findOrRebuildSpec finds the spec of a marked process, or rebuilds it from the process.
+func (d *Driver) findOrRebuildSpec(id workload.CopyID, m markedProcess) (s specRecord, rebuilt bool) {
 	version := m.getenv("GANGLION_VERSION")
 	_, generation := parseProcessMark(m.nonce)
 	if s, err := findSpec(d.dirs.recordDir(id), version); err == nil && s.Spec.ID == id {
@@ -129,7 +130,7 @@ func (d *Driver) specOf(id workload.CopyID, m markedProcess) (s specRecord, rebu
 	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: workload.DeclaredEnv(m.env)}
 	if b, err := os.ReadFile("/proc/" + strconv.Itoa(m.pid) + "/cmdline"); err == nil {
 		spec.Command = strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
-		if m.getenv("CREDENTIALS_DIRECTORY") != "" { // its arguments may hold secrets, and the spec is recorded
+		if m.getenv("CREDENTIALS_DIRECTORY") != "" { // the arguments may hold secrets, which must not be saved with the spec
 			spec.Command = spec.Command[:1]
 		}
 	}

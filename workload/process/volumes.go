@@ -55,8 +55,8 @@ func (e *volumeError) Error() string {
 
 func (e *volumeError) Unwrap() error { return e.err }
 
-// mountVolumesAndBinds gives the calling thread a mount namespace in which the binds, and the volumes of the copy
-// with the directory own, are at their paths.
+// mountVolumesAndBinds gives the calling thread a new mount namespace, and mounts the binds and volumes at their paths in
+// it. The volumes' data is in copyDir.
 func mountVolumesAndBinds(copyDir string, volumes []workload.Volume, binds []workload.Bind) error {
 	err := unix.Unshare(unix.CLONE_NEWNS)
 	if err == nil {
@@ -68,7 +68,7 @@ func mountVolumesAndBinds(copyDir string, volumes []workload.Volume, binds []wor
 		return fmt.Errorf("make a mount namespace: %w", err)
 	}
 
-	defer unix.Umask(unix.Umask(0)) // of this thread; every user may pass through a new mount point
+	defer unix.Umask(unix.Umask(0)) // clear this thread's umask, so that every user can traverse new mount points
 	root, err := os.OpenRoot(copyDir)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func mountVolumesAndBinds(copyDir string, volumes []workload.Volume, binds []wor
 		}
 	}
 
-	for _, path := range slices.Sorted(maps.Keys(attach)) { // outer ones first
+	for _, path := range slices.Sorted(maps.Keys(attach)) { // sorted, so that a parent path is mounted before the paths inside it
 		if err := attach[path](); err != nil {
 			return err
 		}
