@@ -34,8 +34,8 @@ func openNoLinks(dir int, name string) (int, error) {
 	return unix.Openat2(dir, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
 }
 
-// Mount is a bind mount in the making. A thread with its own mount namespace clones it with TakeBind, attaches it,
-// attaches the mounts inside it, and then calls Seal.
+// Mount is a bind mount that is being set up, by a thread with its own mount namespace. The steps are TakeBind, Attach,
+// attaching any nested mounts, and Seal.
 type Mount struct {
 	workload.Bind
 	fd      int
@@ -82,7 +82,7 @@ func (m *Mount) cloneSource() error {
 		return err
 	}
 	attr := &unix.MountAttr{Attr_set: m.pending}
-	if m.ReadOnly { // a later mount of the host would arrive writable
+	if m.ReadOnly { // mounts that the host adds later would propagate here as writable
 		attr.Propagation = unix.MS_PRIVATE
 	}
 	if unix.MountSetattr(m.fd, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, attr) == nil {
@@ -90,7 +90,7 @@ func (m *Mount) cloneSource() error {
 		return nil
 	}
 	m.Close()
-	return clone(0) // before Linux 5.12, the mounts below cannot be restricted
+	return clone(0) // clone without submounts, which cannot be restricted before Linux 5.12
 }
 
 // Close releases the descriptor. An attached mount stays.
@@ -149,7 +149,7 @@ func (m *Mount) Seal() error {
 	}
 	err := unix.MountSetattr(m.fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: m.pending})
 	if st := new(unix.Statfs_t); err != nil && unix.Fstatfs(m.fd, st) == nil { // before Linux 5.12
-		// These flags have the same values in all three calls.
+		// These flags have the same values for mount_setattr, statfs and mount.
 		const kept = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 		err = unix.Mount("", m.Path, "", unix.MS_BIND|unix.MS_REMOUNT|uintptr(m.pending)|uintptr(st.Flags)&kept, "")
 	}
@@ -214,8 +214,8 @@ func MakeDir(path string) error {
 	return err
 }
 
-// OpenToFill opens the source directory of a bind that has Fill set. unowned reports whether the directory still has
-// root as its owner and mode 0755, so that no copy has claimed it.
+// OpenToFill opens the source directory of a bind mount whose Fill field is set. unowned reports that no copy has taken
+// ownership of the directory yet: it still belongs to root and has mode 0755.
 func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	source, err := OpenBind(b)
 	if err != nil {

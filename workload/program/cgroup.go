@@ -15,12 +15,12 @@ import (
 
 // Cgroup is an open cgroup v2, in which processes can be started and killed.
 //
-// A cgroup can be killed only once. Kernels since 6.14 (tried on 6.18) immediately kill any process that
-// CLONE_INTO_CGROUP starts in a cgroup whose cgroup.kill was ever written, because they compare its count of kills with
-// that of the parent's own cgroup. So after a kill the directory has to be recreated.
+// A cgroup can be killed only once, and then its directory has to be recreated. Since Linux 6.14 (tried on 6.18), a process
+// that CLONE_INTO_CGROUP starts in a cgroup whose cgroup.kill was ever written is killed at once. The cause is that the
+// kernel compares the kill counts of the target cgroup and of the parent process's cgroup.
 type Cgroup struct {
 	Path   string
-	Dir    *os.File // to start processes in it
+	Dir    *os.File // the cgroup's open directory, for starting processes in the cgroup
 	events *os.File
 	kill   *os.File
 	spent  atomic.Bool // cgroup.kill has been written

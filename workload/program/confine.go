@@ -17,9 +17,10 @@ import (
 type Confinement struct {
 	Plain      bool // drop no privileges: for copies that run as root
 	Privileged bool // the thread runs as root, so there are capabilities to drop
-	KeepGroups bool // the thread's supplementary groups are already the copy's
+	KeepGroups bool // keep the thread's supplementary groups, which are already right for the copy
 	KeepClass  bool // children keep the thread's scheduling class
-	// Settings gives the umask. With LowPorts, CAP_NET_BIND_SERVICE stays in the bounding set.
+	// Settings supplies the children's umask. If Settings.LowPorts is set, CAP_NET_BIND_SERVICE stays in the capability
+	// bounding set.
 	Settings workload.Settings
 }
 
@@ -44,12 +45,10 @@ func (c Confinement) AmbientCaps() []uintptr {
 // defaultTimerSlack is the kernel's default, in nanoseconds.
 const defaultTimerSlack = 50_000
 
-// ConfineThread sets the attributes that children of the calling thread inherit:
-// Go's fork and exec cannot set no_new_privs, the bounding set or the umask of a
-// child, but all belong to threads and are inherited. The goroutine must have
-// locked its thread and never unlock it. The failure of an optional setting (under
-// a container's seccomp filter) is returned as warn, that of a protective one as
-// err.
+// ConfineThread sets no_new_privs, the capability bounding set and the umask of the calling thread, so that its children
+// inherit them; Go's fork and exec cannot set them directly. The goroutine must have locked its thread and never unlock it.
+// warn reports an optional setting that failed, as under a container's seccomp filter. err reports a failed setting that
+// security depends on.
 func ConfineThread(c Confinement) (warn, err error) {
 	if e := unix.Unshare(unix.CLONE_FS); e == nil {
 		unix.Umask(c.Settings.Mask())
@@ -76,16 +75,16 @@ func ConfineThread(c Confinement) (warn, err error) {
 	}
 
 	if c.Privileged {
-		if e := errors.Join(dropInheritable(), dropBoundingSet(c.AmbientCaps())); e != nil {
+		if e := errors.Join(dropInheritableCaps(), dropBoundingSet(c.AmbientCaps())); e != nil {
 			warn = errors.Join(warn, fmt.Errorf("copies keep the capability bounding set: %w", e))
 		}
 	}
 	return warn, unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 }
 
-// dropInheritable empties the inheritable set of this thread, and with it the
+// dropInheritableCaps empties the inheritable set of this thread, and with it the
 // ambient one.
-func dropInheritable() error {
+func dropInheritableCaps() error {
 	hdr := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&hdr, &data[0]); err != nil {
@@ -120,7 +119,7 @@ func OwnThread(f func()) {
 		f()
 		return
 	}
-	// While this goroutine holds the main thread, the next gets another.
+	// While this goroutine is locked to the main thread, a new goroutine must run on another thread.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -16,9 +16,9 @@ import (
 // maxEnviron bounds how much of a process's environment is read.
 const maxEnviron = 1 << 20
 
-// How long reading an environment is retried. ExecTime is for a process in an
-// exec, which can take a while on a starved machine. hiddenTime is for a process
-// that is either in an exec or hides its environment permanently.
+// Time limits for retrying to read a process's environment. ExecTime applies if the process is in an exec, which can take a
+// while on a starved machine. hiddenTime applies if access is denied, which means either an exec or a process that hides its
+// environment permanently.
 const (
 	ExecTime   = 2 * time.Second
 	hiddenTime = 4 * time.Millisecond
@@ -34,7 +34,7 @@ func ReadEnviron(pid int) (env []byte, err error) {
 		switch {
 		case err == nil && len(env) == 0 && MidExec(pid):
 			retryFor = ExecTime
-		case errors.Is(err, fs.ErrPermission) && MaySee(pid) && hasProgram(pid):
+		case errors.Is(err, fs.ErrPermission) && MaySee(pid) && hasExeLink(pid):
 			retryFor = hiddenTime
 		}
 		if time.Since(begun) >= retryFor {
@@ -44,19 +44,18 @@ func ReadEnviron(pid int) (env []byte, err error) {
 	}
 }
 
-// MidExec reports whether a process whose environment read as empty is in the middle of an exec, and so has an
-// environment now or soon. It is false for zombies, exiting processes and kernel threads, which have no program, and for
-// an environment that really is empty. An environment that the kernel is still writing also looks empty; only CodeStart,
-// which is set later, distinguishes the two.
+// MidExec reports whether a process's environment was read as empty only because the process was in the middle of an exec.
+// It is false for zombies, exiting processes and kernel threads, and for an environment that really is empty. An environment
+// that the kernel is still writing is recognised by Stat.CodeStart, which stays 0 until later in the exec.
 func MidExec(pid int) bool {
-	if !hasProgram(pid) {
+	if !hasExeLink(pid) {
 		return false
 	}
 	st, err := ReadStat(pid)
 	return err == nil && (st.EnvEnd == 0 || st.EnvStart < st.EnvEnd || st.CodeStart == 0)
 }
 
-func hasProgram(pid int) bool {
+func hasExeLink(pid int) bool {
 	_, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/exe")
 	return err == nil || errors.Is(err, fs.ErrPermission)
 }

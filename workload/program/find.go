@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WorkDir returns the working directory of a copy. An absolute spec.Dir is used as it is. Otherwise spec.Dir is relative
-// to the app's package or, without a package, to own, the copy's own directory.
+// WorkDir returns the working directory of a copy. An absolute spec.Dir is used as it is. Otherwise spec.Dir is relative to
+// the app's package or, without a package, to the copy's directory, which is passed as own.
 func WorkDir(spec workload.Spec, own string) string {
 	home := spec.Package
 	if home == "" {
@@ -30,8 +30,8 @@ func WorkDir(spec workload.Spec, own string) string {
 	return OnDisk(filepath.Join(home, spec.Dir))
 }
 
-// OnDisk returns path in the normal form of Unicode in which it exists. HCL composes characters,
-// and macOS decomposes them in the names of files. A path that exists in neither form is returned
+// OnDisk returns path in the Unicode normalization form (NFC or NFD) in which it exists on disk. The forms can differ
+// because HCL composes characters, and macOS decomposes them in file names. A path that exists in neither form is returned
 // unchanged.
 func OnDisk(path string) string {
 	if norm.NFC.String(path) == norm.NFD.String(path) {

@@ -19,16 +19,16 @@ func OwnerIn(root *os.Root, name string) (uid uint32, ok bool) {
 	return info.Sys().(*syscall.Stat_t).Uid, true
 }
 
-// HandOver recursively changes the owner of the files at name that belong to one of the former users to uid and gid. It
-// follows no symlink. A directory is changed after its content, so the owner of the top directory shows whether the work
-// is done.
+// HandOver recursively changes the owner of the file or directory name to uid and gid, but only for files whose owner is
+// listed in former. It follows no symlink. A directory is changed after its content, so the owner of the top directory shows
+// whether the work is done.
 func HandOver(root *os.Root, name string, uid, gid uint32, former ...uint32) error {
 	info, err := root.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil && info.IsDir() {
-		err = handOverContent(root, name, uid, gid, former)
+		err = chownDirContent(root, name, uid, gid, former)
 	}
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func HandOver(root *os.Root, name string, uid, gid uint32, former ...uint32) err
 	return root.Lchown(name, int(uid), int(gid))
 }
 
-func handOverContent(root *os.Root, name string, uid, gid uint32, former []uint32) error {
+func chownDirContent(root *os.Root, name string, uid, gid uint32, former []uint32) error {
 	dir, err := root.OpenRoot(name)
 	if err != nil {
 		return err

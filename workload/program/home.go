@@ -15,8 +15,8 @@ import (
 
 // Home has the expected paths of a copy's files.
 type Home struct {
-	DataDir string // the agent's
-	State   string // STATE_DIR
+	DataDir string // the agent's data_dir
+	State   string // the copy's state directory, which it gets as STATE_DIR
 	Output  string // the directory with its output files and pipes: DataDir/output/<app>/<n>
 }
 
@@ -50,8 +50,8 @@ func (h Home) OpenedBy(pid int) string {
 	return h.dataDirOf(descriptorPath("/proc/" + strconv.Itoa(pid) + "/fd/1"))
 }
 
-// dataDirOf returns the data_dir in which path is an output file or pipe of the copy, empty if
-// there is none.
+// dataDirOf returns the data_dir part of the path of one of the copy's output files or pipes. It returns "" for any other
+// path.
 func (h Home) dataDirOf(path string) string {
 	dir, ok := strings.CutSuffix(filepath.Dir(path), strings.TrimPrefix(h.Output, h.DataDir))
 	if !ok {
@@ -76,8 +76,8 @@ func SameFile(a, b string) bool {
 	return err1 == nil && err2 == nil && os.SameFile(x, y)
 }
 
-// Twin reports whether a process that seems to be a copy of the data directory dir really belongs to another agent. That
-// agent runs in a container on this host, and its data_dir has the same path.
+// Twin reports whether a process belongs to another agent, although it seems to be a copy of the agent whose data_dir is
+// dir. That happens if the other agent runs in a container on this host and uses the same data_dir path.
 func Twin(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	own, _ := os.Readlink("/proc/self/ns/pid")

@@ -32,7 +32,7 @@ func childPids(pid int) (pids []int) {
 func readPids(path string) (pids []int) {
 	b, _ := os.ReadFile(path)
 	for field := range strings.FieldsSeq(string(b)) {
-		if pid, err := strconv.Atoi(field); err == nil && pid > 0 { // 0: of another PID namespace
+		if pid, err := strconv.Atoi(field); err == nil && pid > 0 { // a process of another PID namespace is listed as 0
 			pids = append(pids, pid)
 		}
 	}

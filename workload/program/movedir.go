@@ -10,8 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// MoveDir durably renames the directory from to the unused path to. If from is empty, it only flushes the parents of to.
-// It also flushes the directories in also, so that earlier removals survive a power loss.
+// MoveDir durably renames a directory to a path that does not exist yet. If the source path is empty, it only flushes the
+// parents of the destination. Any further arguments are directories to flush as well, so that earlier removals survive a
+// power loss.
 func MoveDir(from, to string, also ...string) error {
 	above := filepath.Dir(to)
 	if from != "" {

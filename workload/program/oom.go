@@ -33,15 +33,15 @@ func ResetOOMScore(pid int) {
 // The methods may be called from any goroutine.
 type OOMLog struct {
 	mu    sync.Mutex
-	fd    int       // -1: the log cannot be read
-	buf   []byte    // for one record
-	next  oomKill   // the details that the log gives before it names the victim
-	kills []oomKill // not yet matched with an exit
+	fd    int       // descriptor of /dev/kmsg; -1 if the log cannot be read
+	buf   []byte    // buffer for one log record
+	next  oomKill   // cgroup details of the kill whose victim a later log record will name
+	kills []oomKill // OOM kills that are not yet matched with the exit of a copy
 }
 
 type oomKill struct {
 	pid     int
-	at      time.Duration // since boot, by the log's clock, which drifts from the monotonic one
+	at      time.Duration // time since boot, by the kernel log's clock, which drifts from the monotonic one
 	group   string        // the victim's cgroup; empty if the kernel has left it out, as after 10 kills in 5 s
 	outside bool          // the host or a parent cgroup ran out of memory, not the victim's own cgroup
 }
@@ -133,12 +133,12 @@ func (l *OOMLog) parseRecord(record string) {
 		return
 	}
 	var priority, sequence, usec int64
-	if _, err := fmt.Sscanf(head, "%d,%d,%d", &priority, &sequence, &usec); err != nil || priority > 7 { // programs write with higher facilities
+	if _, err := fmt.Sscanf(head, "%d,%d,%d", &priority, &sequence, &usec); err != nil || priority > 7 { // only kernel messages count; those of programs have a priority above 7
 		return
 	}
 
 	if fields, ok := strings.CutPrefix(text, "oom-kill:"); ok {
-		fields, _, _ = strings.Cut(fields, ",task=") // a process chooses its name
+		fields, _, _ = strings.Cut(fields, ",task=") // cut before the process's name, which could imitate other fields
 		value := func(key string) string {
 			_, v, _ := strings.Cut(fields, ","+key+"=")
 			v, _, _ = strings.Cut(v, ",")

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// lastSignal is the last of the signals that programs send each other; those above
-// belong to libraries and real-time programs.
+// lastSignal is the highest standard signal number. Higher numbers are real-time signals, which libraries and real-time
+// programs use.
 const lastSignal = syscall.SIGSYS
 
 // CatchIgnored permanently catches and drops the signals that were ignored when the process started, such as SIGHUP

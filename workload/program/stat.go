@@ -38,7 +38,7 @@ type Stat struct {
 
 const flagExiting, flagBeforeExec = 4, 0x40 // PF_EXITING and PF_FORKNOEXEC of the kernel
 
-// Running reports whether the process has not ended: a zombie has.
+// Running reports whether the process is alive. It is false for a zombie.
 func (s Stat) Running() bool { return s.State != 'Z' && s.State != 'X' }
 
 // ReadStat reads /proc/PID/stat.
@@ -69,20 +69,20 @@ func parseStat(b []byte) (Stat, error) {
 	s.Group, errs[1] = strconv.Atoi(f[2])
 	s.Session, errs[2] = strconv.Atoi(f[3])
 	s.Start, errs[3] = strconv.ParseUint(f[19], 10, 64)
-	if flags, err := strconv.ParseUint(f[6], 10, 64); err == nil { // field 9
+	if flags, err := strconv.ParseUint(f[6], 10, 64); err == nil { // field 9 of proc(5): kernel flags
 		s.Exiting = flags&flagExiting != 0
-		if len(f) > 21 && flags&flagBeforeExec == 0 { // field 24
+		if len(f) > 21 && flags&flagBeforeExec == 0 { // field 24 of proc(5): resident pages
 			pages, _ := strconv.ParseInt(f[21], 10, 64)
 			s.Resident = pages * int64(os.Getpagesize())
 		}
 	}
 
-	if len(f) > 48 { // fields 26, 50 and 51
+	if len(f) > 48 { // fields 26, 50 and 51 of proc(5): startcode, env_start and env_end
 		s.CodeStart, _ = strconv.ParseUint(f[23], 10, 64)
 		s.EnvStart, _ = strconv.ParseUint(f[47], 10, 64)
 		s.EnvEnd, _ = strconv.ParseUint(f[48], 10, 64)
 	}
-	if len(f) > 49 { // field 52, 0 where the reader may not see it
+	if len(f) > 49 { // field 52 of proc(5): exit code; 0 if the reader may not see it
 		if code, err := strconv.Atoi(f[49]); err == nil {
 			s.Exit, s.ExitKnown = syscall.WaitStatus(code), true
 		}
@@ -110,7 +110,7 @@ func Pids() ([]int, error) {
 	return pids, nil
 }
 
-// KillExact kills one process if it is still the one that started at start.
+// KillExact kills the process pid if it has the given start time, so that a reused pid is never killed.
 func KillExact(pid int, start uint64) { SignalExact(pid, start, unix.SIGKILL) }
 
 // SignalExact sends sig to the process pid, if that is still the process with the given start time.

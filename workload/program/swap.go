@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
-// LimitMemoryV1 limits the memory of a group of cgroup version 1, and with it the
-// group's swap: version 1 has a limit for the sum of both.
+// LimitMemoryV1 limits the memory of a v1 cgroup. It also denies swap, by setting the combined limit for memory and swap to
+// the same value.
 func LimitMemoryV1(dir string, limit int64) error {
-	// The kernel refuses a memory limit above that of the sum.
+	// Lift the combined limit for memory and swap first, because the kernel refuses a memory limit above it.
 	if err := writeControlFile(dir, "memory.memsw.limit_in_bytes", -1); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

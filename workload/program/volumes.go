@@ -40,7 +40,7 @@ func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 	}
 
 	for _, v := range spec.Volumes {
-		if spec.OnHost(v.Path) != v.Path { // the mount point lies in a bind
+		if spec.OnHost(v.Path) != v.Path { // the mount point lies inside a bind mount, not at this path of the host
 			continue
 		}
 		if err := MountPoint(v.Path); err != nil {
