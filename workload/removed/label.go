@@ -29,8 +29,8 @@ func (s *Store) Label(e Entry) (l Label) {
 	return l
 }
 
-// Labelling calls remove, and gives the label l to each new entry that it makes for the given app and part. An entry
-// whose label cannot be saved is kept without one.
+// Labelling calls remove, and saves the label l for each directory of the given app and Entry.Part that remove has moved
+// aside. A directory whose label cannot be saved is kept without one.
 func (s *Store) Labelling(app, part string, l Label, remove func() error) error {
 	before := s.List()
 	err := remove()

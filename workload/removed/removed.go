@@ -25,13 +25,13 @@ const (
 	Keep = 7 * 24 * time.Hour
 
 	dirName    = "removed"
-	timeLayout = "20060102T150405Z" // in the names of directories, UTC
+	timeLayout = "20060102T150405Z" // format of the UTC time in the names of removed directories
 )
 
 // Entry is a directory that was moved aside.
 type Entry struct {
 	App   string
-	Part  string // number of the copy, or another label
+	Part  string // which part of the app's data it holds: a copy's number, or a word such as "rest"
 	Path  string
 	Until time.Time // when it is deleted
 }
@@ -90,7 +90,7 @@ func (s *Store) Remove(root *os.Root, name, app, part string) error {
 	return nil
 }
 
-// Clear removes everything that is left in apps, the parent of the copies' directories, as Remove does.
+// Clear calls Remove for everything that is left in the directory apps, under which copies have their directories.
 func (s *Store) Clear(apps string) error {
 	root, err := os.OpenRoot(apps)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -146,24 +146,24 @@ func (s *Store) moveAside(root *os.Root, name, to string) (path string, err erro
 	for _, dir := range s.dirs {
 		path = filepath.Join(dir, to)
 		err = renameAside(from, filepath.Base(name), path)
-		if errors.Is(err, fs.ErrPermission) { // an unprivileged agent, and a copy that closed its own directory
+		if errors.Is(err, fs.ErrPermission) { // the agent is not root, and the copy has removed its directory's permissions
 			_ = root.Chmod(name, 0o700)
 			err = renameAside(from, filepath.Base(name), path)
 		}
-		for i := 2; errors.Is(err, fs.ErrExist); i++ { // several within a second
+		for i := 2; errors.Is(err, fs.ErrExist); i++ { // the name is taken by another removal in the same second
 			path = filepath.Join(dir, to+"."+strconv.Itoa(i))
 			err = renameAside(from, filepath.Base(name), path)
 		}
 		if !errors.Is(err, unix.EXDEV) {
 			return path, err
 		}
-		_ = os.Remove(filepath.Dir(path)) // if it is empty
+		_ = os.Remove(filepath.Dir(path)) // succeeds only if the directory is empty
 		_ = os.Remove(dir)
 	}
 	return "", err
 }
 
-// renameAside moves the entry name of the open directory from to the unused path to, following no symlink.
+// renameAside moves the named entry of an open directory to a path that does not exist yet. It follows no symlink.
 func renameAside(from *os.File, name, to string) error {
 	// Only the agent may enter, because the files' uid may belong to another app by now.
 	if err := durable.MkdirAll(filepath.Dir(to), 0o700); err != nil {
@@ -229,9 +229,9 @@ func (s *Store) Delete(e Entry) error {
 
 	name := filepath.Base(e.Path)
 	if doomed := name + "-" + time.Unix(0, 0).UTC().Format(timeLayout); e.Until.After(time.Unix(0, 0).Add(Keep)) && root.Rename(name, doomed) == nil {
-		name = doomed // after a crash, the rest then counts as expired, and as no copy's data
+		name = doomed // after a crash, the half-deleted rest then counts as expired, not as a copy's data
 	}
-	_ = os.Remove(e.labelPath()) // it may have none
+	_ = os.Remove(e.labelPath()) // the entry may have no label file
 	if err := removeAll(root, name); err != nil {
 		return fmt.Errorf("delete %s: %w", e.Path, err)
 	}
