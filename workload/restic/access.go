@@ -45,8 +45,8 @@ func (r Repository) WithLogin() Repository {
 	return r
 }
 
-// splitLocation returns the location with its credentials masked, and the credentials that it has removed.
-func (r Repository) splitLocation() (public string, secrets []string) {
+// maskLocationCredentials returns the location with its credentials masked, and the credentials that it has removed.
+func (r Repository) maskLocationCredentials() (public string, secrets []string) {
 	public = r.Location
 	if _, local := r.localPath(); local {
 		return public, nil
@@ -77,7 +77,7 @@ func (r Repository) splitLocation() (public string, secrets []string) {
 // text and thereby reveal it.
 func (r Repository) redact(text string) string {
 	const shortest = 4
-	_, secrets := r.splitLocation()
+	_, secrets := r.maskLocationCredentials()
 	secrets = append(slices.AppendSeq(secrets, maps.Values(r.Env)), r.Password)
 	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	for _, secret := range secrets {
@@ -159,8 +159,8 @@ func sshTarget(location string) (string, *Error) {
 // a crash leaves no key on a disk. The caller passes the files to restic, and closes them even after an error. ssh closes
 // inherited files, so it opens those of its parent through /proc.
 //
-// If sockets names a directory for ssh's control socket, one connection serves all runs that follow each other within 30
-// seconds. A chore has many runs, and a firewall such as `ufw limit` refuses the sixth login.
+// If sockets names a directory for ssh's control socket, one connection serves all runs of restic that follow each other
+// within 30 seconds. One backup task runs restic many times, and a firewall such as `ufw limit` refuses the sixth login.
 func (r Repository) sshOption(sockets string) (option string, files []*os.File, failure *Error) {
 	target, failure := sshTarget(r.Location)
 	if failure != nil {
@@ -189,7 +189,7 @@ func (r Repository) sshOption(sockets string) (option string, files []*os.File, 
 	}
 
 	if sockets != "" && os.MkdirAll(sockets, 0o700) == nil {
-		if dir, err := os.Open(sockets); err == nil { // opened, because its path may be too long for a socket
+		if dir, err := os.Open(sockets); err == nil { // passed as a descriptor, because its path may be too long for a socket address
 			files = append(files, dir)
 			login := sha256.Sum256(fmt.Appendf(nil, "%q", []string{target, r.SSHKey, r.KnownHosts}))
 			option += fmt.Sprintf("-oControlMaster=auto -oControlPersist=30 -oControlPath=/proc/$PPID/fd/%d/ssh-%.12x ", 2+len(files), login)

@@ -25,10 +25,10 @@ type Backup struct {
 	Labels   Labels
 	Dir      string
 	Paths    []string  // relative to Dir, and stored as relative paths
-	Taken    time.Time // zero: now
-	UID, GID int       // kept in a tag
-	Lineage  string    // kept in a tag, unless it is empty
-	OnDisk   int64     // bytes without holes; kept with Lineage
+	Taken    time.Time // time to record for the snapshot; zero means now
+	UID, GID int       // owner of the data, stored in a snapshot tag
+	Lineage  string    // identity and history of the data; stored in a snapshot tag unless empty
+	OnDisk   int64     // size of the data in bytes, without holes; stored in a tag only if Lineage is set
 	Extra    bool      // the backup is made outside its schedule; kept in a tag
 	// InUse is set if a program writes to the files. A file that vanishes meanwhile is left out. If a directory vanishes,
 	// the backup starts again, because the directory may have been renamed.
@@ -40,8 +40,8 @@ type Backup struct {
 	Progress func(done, total int64)
 }
 
-// Backup makes a snapshot, and initialises a missing repository unless it is Known: see Init. A
-// file that cannot be read fails the backup.
+// Backup makes a snapshot. If the repository is missing and r.Known is nil, it initialises the repository first, as Init
+// does. A file that cannot be read fails the backup.
 func (r Repository) Backup(ctx context.Context, b Backup) (Snapshot, error) {
 	for run := 1; ; run++ {
 		s, err := r.backupOnce(ctx, b, run < maxRuns)
@@ -51,8 +51,8 @@ func (r Repository) Backup(ctx context.Context, b Backup) (Snapshot, error) {
 	}
 }
 
-// backupOnce runs restic's backup once. If mayRepeat is set, it stops at a directory that has vanished, and asks for a
-// repeat in its error.
+// backupOnce runs restic's backup once. If mayRepeat is set and a directory vanishes during the run, it stops and returns an
+// Error whose repeat field is set.
 func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (Snapshot, *Error) {
 	if err := b.validate(); err != nil {
 		return Snapshot{}, err
@@ -71,7 +71,7 @@ func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (S
 	if s.Extra = b.Extra; s.Extra {
 		args = append(args, "--tag=extra")
 	}
-	for _, parent := range slices.Backward(before) { // named explicitly, because restic's own choice depends on the absolute paths
+	for _, parent := range slices.Backward(before) { // pass the parent snapshot explicitly: restic's own choice depends on absolute paths
 		if parent.Subject == b.Subject && !parent.Dump && b.Dump == nil {
 			args = append(args, "--parent="+parent.ID)
 			break
@@ -86,7 +86,7 @@ func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (S
 		inUse = newVanishedFileTracker(ctx, b.Dir, b.Paths, mayRepeat)
 	}
 	err = r.run(ctx, command{
-		input: b.Dump, urgent: s.Dump, // a slow reader would keep the transaction of a dump open
+		input: b.Dump, urgent: s.Dump, // a dump runs at normal priority, so that its transaction does not stay open long
 		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: inUse, progress: b.Progress,
 		line: func(line []byte) {
 			var m jsonMessage
@@ -127,8 +127,9 @@ func (b Backup) validate() *Error {
 	return nil
 }
 
-// forgetIncompleteSnapshot forgets the snapshot of a backup that missed a file. restic is interrupted at the first such file, but may
-// have saved the snapshot by then. If such a snapshot may remain, that is added to the remedy of failure.
+// forgetIncompleteSnapshot forgets the snapshot of a backup that missed a file. restic is interrupted at the first such
+// file, but may have saved the snapshot by then. If the snapshot may still exist afterwards, a warning is added to
+// failure.Remedy.
 func (r Repository) forgetIncompleteSnapshot(ctx context.Context, s Snapshot, before []Snapshot, failure *Error) {
 	after, err := r.listSnapshots(ctx)
 	for _, found := range after {
@@ -140,17 +141,18 @@ func (r Repository) forgetIncompleteSnapshot(ctx context.Context, s Snapshot, be
 			err = cmp.Or(r.run(ctx, command{args: []string{"forget", "--quiet", found.ID}}), err)
 		}
 	}
-	if err != nil && !failure.repeat { // after a repeat, the next snapshot is the last one
+	if err != nil && !failure.repeat { // a repeated backup needs no warning: its snapshot supersedes the incomplete one
 		failure.Remedy = fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`, then %s",
 			s.Taken.Format(time.DateTime), r.redact(err.Cause), failure.Remedy)
 	}
 }
 
-// Init initialises the repository unless it exists or is Known, and checks that the password opens it.
+// Init initialises a missing repository, and checks that the password opens it. It never initialises a repository that has
+// been opened before (r.Known is set).
 //
-// In a local directory, a file lock orders concurrent calls. Other storage has no lock before the repository exists: two
-// hosts that initialise it within a few seconds each leave a key. Init and Backup then fail with KindDamaged, and store
-// nothing. Let one host call Init first.
+// For a local directory, a file lock serializes concurrent calls. Other storage cannot be locked before the repository
+// exists. If two hosts initialise it within a few seconds, each leaves its own key; Init and Backup then fail with
+// KindDamaged, and store nothing. So let one host call Init first.
 func (r Repository) Init(ctx context.Context) error {
 	_, err := r.openOrInit(ctx)
 	return r.annotateAndRedact("initialise", err)
@@ -184,7 +186,7 @@ func (r Repository) initRepository(ctx context.Context) *Error {
 		}
 		defer lock.Close()
 		defer func() {
-			if _, err := os.Stat(filepath.Join(dir, "config")); err == nil { // later callers need no lock
+			if _, err := os.Stat(filepath.Join(dir, "config")); err == nil { // the repository exists now, so later callers need no lock file
 				_ = os.Remove(lock.Name())
 			}
 		}()
@@ -207,7 +209,8 @@ func lockFile(ctx context.Context, path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A file system without locks is treated like remote storage: checkKeys finds the damage.
+	// If the file system has no locks, go on without one, as for remote storage. checkKeys then detects a concurrent
+	// initialisation.
 	for errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
 		if sleep.For(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			f.Close()
@@ -220,7 +223,7 @@ func lockFile(ctx context.Context, path string) (*os.File, error) {
 // checkKeys fails if the password opens a key that does not fit the repository's config. restic takes the first key that
 // opens, so such a repository works only while the storage happens to list the right key first.
 func (r Repository) checkKeys(ctx context.Context) *Error {
-	const mostKeys = 20 // restic tries no more
+	const mostKeys = 20 // the most keys that restic itself tries
 	var keys []string
 	err := r.run(ctx, command{args: []string{"list", "keys", "--no-lock"}, line: func(line []byte) {
 		if snapshotID().Match(line) && len(keys) < mostKeys {

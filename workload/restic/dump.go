@@ -50,7 +50,7 @@ func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, i
 			err = unix.Shutdown(fds[1], unix.SHUT_WR)
 		}
 		if err != nil {
-			awaitReader(ours, fds[1])
+			awaitResticReadingStdin(ours, fds[1])
 			stop(&Error{Cause: "dump: " + err.Error(), Remedy: "try the command with ganglion exec"})
 		}
 	})
@@ -63,11 +63,11 @@ func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, i
 	}, nil
 }
 
-// awaitReader returns once restic reads its input, or when the socket's deadline has passed. restic takes its lock before
+// awaitResticReadingStdin returns once restic reads its input, or when the socket's deadline has passed. restic takes its lock before
 // it reads, and leaves the lock behind if it is interrupted while taking it.
 //
 // The wait is a write of more than the socket can hold. Those bytes reach no snapshot, because the input never ends.
-func awaitReader(socket *os.File, fd int) {
+func awaitResticReadingStdin(socket *os.File, fd int) {
 	if size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF); err == nil {
 		_, _ = socket.Write(make([]byte, 2*size))
 	}

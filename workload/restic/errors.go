@@ -27,18 +27,18 @@ const (
 	KindDenied           // the storage refuses the credentials, or is not the expected server
 	KindDamaged          // the repository has lost or changed data
 	KindFull             // a disk or a quota is full
-	KindLost             // a Known repository is missing, or another one is in its place
+	KindLost             // a repository that was opened before is missing, or was replaced by another
 )
 
 // Error describes a failed restic operation. Its text is one line and contains no secret.
 type Error struct {
 	Kind       Kind
 	Op         string
-	Repository string // without credentials
+	Repository string // location of the repository, without credentials
 	Cause      string
 	Remedy     string
 
-	err            error // of a context that has ended
+	err            error // the context's error, if the context has ended the operation
 	noRepository   bool  // the storage answers, and has no repository
 	incomplete     bool  // a backup could not read a file
 	repeat         bool  // the backup is to begin again
@@ -67,7 +67,7 @@ func (r Repository) annotateAndRedact(op string, e *Error) error {
 	if e == nil {
 		return nil
 	}
-	location, _ := r.splitLocation()
+	location, _ := r.maskLocationCredentials()
 	e.Op, e.Repository, e.Cause, e.Remedy = op, oneLine(location), oneLine(r.redact(e.Cause)), oneLine(e.Remedy)
 	return e
 }
@@ -88,7 +88,7 @@ func oneLine(s string) string {
 var errorPatterns = []struct {
 	words         func() *regexp.Regexp
 	kind          Kind
-	cause, remedy string // without a cause, restic's line is the cause
+	cause, remedy string // if cause is empty, the matching line of restic's output is used
 }{
 	{lazyregexp.New(`wrong password or no key found`), KindPassword,
 		"the password is wrong", "set the password with which the repository was initialised"},

@@ -13,14 +13,15 @@ import (
 
 // File is an entry of a snapshot.
 type File struct {
-	Path     string // without a slash in front
+	Path     string // path in the snapshot, without a leading slash
 	Mode     fs.FileMode
 	Size     int64
 	Modified time.Time `json:"mtime"`
 }
 
-// Files calls each for the entry at a path of a snapshot and for the entries directly in it. If recursive is set, it
-// includes everything below the path. The empty path stands for the whole snapshot. Like Dump, Files takes no lock.
+// Files calls the given function for the entry at a path of a snapshot and for its direct children. If recursive is set, it
+// includes everything below the path. The empty path stands for the whole snapshot. Like Dump, Files does not lock the
+// repository.
 func (r Repository) Files(ctx context.Context, id, path string, recursive bool, each func(File) error) error {
 	const op = "list files in"
 	if !snapshotID().MatchString(id) {

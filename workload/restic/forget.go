@@ -42,7 +42,7 @@ func (k Keep) Expired(list []Snapshot) (expired []Snapshot) {
 // Forget removes snapshots. Their data stays until Prune. Like Prune and Check, it needs an exclusive lock on the
 // repository, so it fails with KindLocked while a backup runs.
 func (r Repository) Forget(ctx context.Context, list []Snapshot) error {
-	const atOnce = 4096 // ids that fit on any command line
+	const atOnce = 4096 // number of snapshot ids that fit on any command line
 	for part := range slices.Chunk(list, atOnce) {
 		args := []string{"forget", "--quiet", "--"}
 		for _, s := range part {

@@ -13,7 +13,7 @@ import (
 // Known describes a repository that has been opened before. Such a repository is never initialised again, even if it is
 // missing.
 type Known struct {
-	ID    string // as Identify returns it; empty: any repository will do
+	ID    string // expected repository id, as Identify returns it; empty accepts any repository
 	Renew string // the command with which a user accepts a new or another repository
 }
 

@@ -17,14 +17,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxRuns is how often a backup of files in use is started, if a directory vanishes during each run.
+// maxRuns limits the attempts of a backup of files in use. Such a backup starts again whenever a directory vanishes during
+// it.
 const maxRuns = 5
 
 // Vanished describes the entries that were removed or renamed during a backup, and so are not in it.
 type Vanished struct {
 	Count     int
-	Example   string // relative to Backup.Dir
-	Directory bool   // Example was a directory, and each run has lost one
+	Example   string // path of one vanished entry, relative to Backup.Dir
+	Directory bool   // Example is a directory; this means that a directory vanished in every attempt
 }
 
 // String describes what the backup lacks. It returns "" if nothing has vanished.
@@ -48,7 +49,7 @@ type vanishedFileTracker struct {
 
 	// restic does not report the type of a vanished entry, so the directories are listed before the run.
 	seed        maphash.Seed
-	directories map[uint64]bool // by the hash of the path
+	directories map[uint64]bool // directories that existed before the run, by the hash of their path
 }
 
 func newVanishedFileTracker(ctx context.Context, dir string, paths []string, mayRepeat bool) *vanishedFileTracker {
@@ -64,7 +65,8 @@ func newVanishedFileTracker(ctx context.Context, dir string, paths []string, may
 	return t
 }
 
-// recordVanished records an entry that has vanished after began. It returns an error if the backup has to begin again.
+// recordVanished records an entry that has vanished during the run of restic that started at the given time. It returns an
+// error if the backup has to begin again.
 func (t *vanishedFileTracker) recordVanished(path string, began time.Time) *Error {
 	t.vanished.Count++
 	if t.vanished.Directory {
@@ -103,15 +105,15 @@ func hasRenamedDirectory(dir string, began time.Time) bool {
 		return false
 	}
 	defer f.Close()
-	entries, _ := f.ReadDir(mostEntries) // an empty directory is an error
+	entries, _ := f.ReadDir(mostEntries) // the error is ignored: an empty directory returns io.EOF
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		var st unix.Stat_t
 		return e.IsDir() && (unix.Lstat(filepath.Join(dir, e.Name()), &st) != nil || st.Ctim != st.Mtim && time.Unix(st.Ctim.Unix()).After(began))
 	})
 }
 
-// vanishedPath returns the path in a line of restic's standard error, and reports whether that entry was removed after
-// began. restic 0.14 names no cause, so the file system decides: the entry is gone, or was created anew.
+// vanishedPath returns the path that an error line of restic names, and reports whether that entry was removed after the
+// given start time. restic 0.14 names no cause, so the file system is checked: the entry must be missing or newly created.
 func vanishedPath(line []byte, dir string, began time.Time) (path string, gone bool) {
 	var m jsonMessage
 	if json.Unmarshal(line, &m) != nil || m.Type != "error" || m.During != "archival" || m.Item == "" {

@@ -18,10 +18,10 @@ import (
 
 const (
 	maxLine   = 16 << 10
-	keptLines = 40 // of standard error: half from its beginning, half from its end
+	keptLines = 40 // lines of standard error that are kept: half from its beginning, half from its end
 )
 
-// lineWriter splits its input into lines, and calls each with every non-empty line, cut to maxLen bytes.
+// lineWriter splits its input into lines, and passes every non-empty line to a callback, cut to maxLen bytes.
 type lineWriter struct {
 	maxLen int
 	each   func(line []byte)
@@ -67,13 +67,14 @@ var refusedRemoval = lazyregexp.New(`(?i)Remove\(<(snapshot|index|data)/.*(forbi
 // stderrLog collects restic's standard error, and detects the lines at which restic should be stopped.
 type stderrLog struct {
 	longestWait time.Duration
-	dir         string // in which restic runs
+	dir         string // restic's working directory
 	lines       []string
-	lastRetry   string // the last request that restic has repeated
+	lastRetry   string // restic's latest message about retrying a storage request
 }
 
-// archivalError explains an item that restic could not save. restic names a file that it cannot read by its path on the host.
-// If it cannot read a directory of the parent snapshot, it names that by its path in the snapshot, which begins at c.dir.
+// archivalError returns the error for an item that restic could not save. The item's path shows the cause. An unreadable
+// source file is named by its path on the host. An unreadable directory of the parent snapshot is named by its path in the
+// snapshot, whose root is c.dir.
 func (c *stderrLog) archivalError(m jsonMessage) *Error {
 	cause := cmp.Or(m.Error.Message, m.Item)
 	if c.dir != "" && filepath.IsAbs(m.Item) {
@@ -99,7 +100,7 @@ func (c *stderrLog) add(line []byte) *Error {
 		return &Error{Kind: KindDenied, Cause: stripNoise(text), Remedy: "allow the removal of files, or declare the target with append_only = true", removalRefused: true}
 	}
 	if found := retryLine().FindStringSubmatch(text); found != nil {
-		if noConfig().MatchString(text) { // restic 0.18 waits for a missing bucket
+		if noConfig().MatchString(text) { // fail at once, because restic 0.18 keeps retrying a missing bucket
 			return classifyStderr([]string{text})
 		}
 		// The waits grow, so a long one shows that a request has failed many times in a row.

@@ -28,7 +28,7 @@ func Installed() bool {
 // Repository is a restic repository with the credentials to open it. Its methods may be called from any goroutine. They
 // block until restic has exited, and their errors are of type *Error.
 type Repository struct {
-	Location string // any restic repository; a directory is absolute and exists
+	Location string // restic's repository location; a local directory must be absolute and exist
 	Password string
 	// Env holds variables for restic, such as AWS_ACCESS_KEY_ID. Of this process's environment, restic gets only PATH and
 	// the variables for proxies and certificates.
@@ -36,11 +36,11 @@ type Repository struct {
 	// SSHKey and KnownHosts are the contents of those files, for sftp. Without them ssh uses the
 	// files of this process's user. It never prompts.
 	SSHKey, KnownHosts string
-	CacheDir           string // empty: no cache. It is not used while its disk is nearly full
-	Known              *Known // nil: the repository may not exist yet
-	AppendOnly         bool   // a failed backup does not try to forget its snapshot
+	CacheDir           string // restic's cache; not used if this is empty or its disk is nearly full
+	Known              *Known // set if the repository was opened before; if nil, it may not exist yet
+	AppendOnly         bool   // the storage forbids removals, so a failed backup does not forget its snapshot
 
-	wait func(context.Context, time.Duration) bool // nil: sleep.For
+	wait func(context.Context, time.Duration) bool // waits between two checks for a stall; default: sleep.For
 }
 
 // Subject identifies what a series of snapshots backs up: a copy, or the mesh itself. Parent snapshots and retention follow
@@ -55,17 +55,18 @@ type Snapshot struct {
 	ID string // the eight digits that restic shows
 	Subject
 	Taken    time.Time
-	Bytes    int64 // 0: unknown, as in the lists of restic before 0.17
+	Bytes    int64 // size of the backed-up files; 0 if unknown, as in the lists of restic before 0.17
 	UID, GID int
-	Lineage  string // these three are as in Backup
+	Lineage  string // Lineage, OnDisk and Extra are the values that were given in the Backup struct
 	OnDisk   int64
 	Extra    bool
-	Dump     bool // it has only the file DumpName
+	Dump     bool // the snapshot holds a dump command's output, as the single file DumpName
 	Labels
-	Vanished Vanished // set only in the result of Backup
+	Vanished Vanished // entries that vanished during the backup; only Repository.Backup sets it
 }
 
-// Labels are snapshot tags that earlier releases do not set. A list in a label is separated by spaces.
+// Labels are optional snapshot tags, which snapshots of earlier releases lack. A field with several values separates them by
+// spaces.
 type Labels struct {
 	MeshID       string
 	FormerMeshes string // ids of the meshes that this one was recovered from
@@ -99,8 +100,8 @@ func (s Subject) flags() []string {
 	return []string{"--host=" + mesh + "/" + name, "--tag=" + ourTag + ",mesh=" + mesh + ",subject=" + name}
 }
 
-// Snapshots returns the snapshots that Backup has made, of all meshes, oldest first. It takes no lock. It returns none,
-// without an error, for a repository that is not Known and not initialised.
+// Snapshots returns the snapshots that Backup has made, of all meshes, oldest first. It takes no lock. If the repository is
+// not initialised and r.Known is nil, it returns no snapshots and no error.
 func (r Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	var list []Snapshot
 	err := r.verifyRepository(ctx)
@@ -158,8 +159,8 @@ func (r Repository) Prune(ctx context.Context) error {
 	return r.annotateAndRedact("prune", r.verifyAndRun(ctx, command{args: []string{"prune"}})) // no --quiet: only its output shows progress while it deletes files
 }
 
-// Check checks the structure of the repository, and reads one part of its data. The data is divided into of parts, at most
-// 256, and part counts from 1.
+// Check checks the structure of the repository, and reads one part of its data, such as part 3 of 10. Parts count from 1,
+// and there are at most 256.
 func (r Repository) Check(ctx context.Context, part, of int) error {
 	if part < 1 || part > of || of > maxParts {
 		return r.annotateAndRedact("check", &Error{Cause: fmt.Sprintf("there is no part %d of %d", part, of), Remedy: "count from 1, to at most 256"})
@@ -214,8 +215,8 @@ func (r Repository) restore(ctx context.Context, id, dir string, c command) erro
 	return r.annotateAndRedact(op, err)
 }
 
-// Dump writes a file of a snapshot to w, or a directory as a tar stream. It writes to no disk, and
-// takes no lock. It needs no probe, because the id comes from a list.
+// Dump writes a file of a snapshot to w, or a directory as a tar stream. It writes to no disk, and takes no lock. It does
+// not probe the repository first, because the caller got the id by listing that repository's snapshots.
 func (r Repository) Dump(ctx context.Context, id, path string, w io.Writer) error {
 	op := "read " + path + " from"
 	if !snapshotID().MatchString(id) {
@@ -225,7 +226,7 @@ func (r Repository) Dump(ctx context.Context, id, path string, w io.Writer) erro
 }
 
 func (r Repository) supportsSparse(ctx context.Context) (has bool) {
-	_ = r.exec(ctx, command{ // the restore itself reports a restic that does not run
+	_ = r.exec(ctx, command{ // if restic cannot run, the restore itself reports that
 		args: []string{"restore", "--help"}, urgent: true,
 		line: func(line []byte) { has = has || strings.Contains(string(line), "--sparse") },
 	})

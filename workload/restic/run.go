@@ -29,7 +29,7 @@ const (
 	maxProbeRetryWait = 3 * time.Second
 	maxRetryWait      = 20 * time.Second
 
-	probeTimeout   = 40 * time.Second // for an answer to a probe
+	probeTimeout   = 40 * time.Second // how long the storage may take to answer a probe
 	interruptGrace = 10 * time.Second // between SIGINT and SIGKILL
 )
 
@@ -40,21 +40,21 @@ type command struct {
 	inUse    *vanishedFileTracker                   // set if a program writes to the files in dir
 	urgent   bool                                   // run at normal priority
 	line     func(line []byte)                      // gets standard output; may be nil
-	raw      io.Writer                              // gets standard output in place of line; may be nil
+	raw      io.Writer                              // if set, gets standard output unsplit, instead of the line callback
 	input    func(context.Context, io.Writer) error // writes standard input; may be nil
-	maxLine  int                                    // 0: the default
+	maxLine  int                                    // longest line of standard output, in bytes; 0 means the constant maxLine
 	progress func(done, total int64)
 
-	probe       bool           // run within probeTimeout
+	probe       bool           // the run only tests the storage, and is stopped after probeTimeout
 	keyless     bool           // run without the password, which saves the time to derive a key
-	unlocks     bool           // run under makeAllPidsSeemAlive
-	longestWait time.Duration  // 0: maxRetryWait
-	meter       *progressMeter // may be nil
+	unlocks     bool           // for restic unlock: make all pids seem alive, so only expired locks are removed
+	longestWait time.Duration  // longest retry delay that restic may announce before it is stopped; 0: maxRetryWait
+	meter       *progressMeter // measures progress, to detect a stall; may be nil
 }
 
 var readConfig = []string{"cat", "config", "--no-lock"}
 
-// noPassword is part of the message with which restic ends a run without a password, once it has found a repository.
+// noPassword is part of the error message that restic prints if it has found a repository but was given no password.
 const noPassword = "empty password"
 
 // probe returns nil if the storage answers and has a repository.
@@ -77,7 +77,7 @@ func (r Repository) verifyAndRun(ctx context.Context, c command) *Error {
 func (r Repository) run(ctx context.Context, c command) *Error {
 	err := r.runWithWatchdog(ctx, c)
 	if err != nil && err.lockExpired {
-		_ = r.removeExpiredLocks(ctx, c.urgent) // the second try reports a lock that stays
+		_ = r.removeExpiredLocks(ctx, c.urgent) // if the lock remains, the second try reports it
 		err = r.runWithWatchdog(ctx, c)
 	}
 	if err != nil && err.Kind == KindDamaged {
@@ -95,7 +95,7 @@ func (r Repository) emptyCache() {
 	for _, pattern := range []string{"*/data/*/[0-9a-f]*", "*/index/[0-9a-f]*", "*/snapshots/[0-9a-f]*"} {
 		files, _ := fs.Glob(os.DirFS(r.CacheDir), pattern) // the pattern is valid
 		for _, file := range files {
-			_ = os.Remove(filepath.Join(r.CacheDir, file)) // the next failure tries again
+			_ = os.Remove(filepath.Join(r.CacheDir, file)) // a file that remains is removed after the next failure
 		}
 	}
 }

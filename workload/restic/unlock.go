@@ -58,11 +58,11 @@ func makeAllPidsSeemAlive() error {
 	filter := []unix.SockFilter{
 		{Code: load, K: number},
 		{Code: equal, K: unix.SYS_PIDFD_OPEN, Jf: 1},
-		{Code: answer, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)}, // Go then uses kill
+		{Code: answer, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)}, // Go then falls back to kill(2)
 		{Code: equal, K: unix.SYS_KILL, Jf: 3},
 		{Code: load, K: secondArgument},
 		{Code: above, K: uint32(unix.SIGHUP), Jt: 1},
-		{Code: answer, K: unix.SECCOMP_RET_ERRNO}, // SIGHUP or no signal: succeed, and send nothing
+		{Code: answer, K: unix.SECCOMP_RET_ERRNO}, // kill with SIGHUP or signal 0: report success, and send nothing
 		{Code: answer, K: unix.SECCOMP_RET_ALLOW},
 	}
 

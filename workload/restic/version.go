@@ -27,7 +27,7 @@ func InstalledVersion(ctx context.Context) (v Version) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "restic", "version")
 	cmd.Dir, cmd.Env, cmd.WaitDelay = "/", Repository{}.environ(""), time.Second
-	out, _ := cmd.Output() // then the version is unknown
+	out, _ := cmd.Output() // on an error the version stays unknown
 	if _, err := fmt.Sscanf(string(out), "restic %d.%d.%d", &v.Major, &v.Minor, &v.Patch); err != nil {
 		return Version{}
 	}

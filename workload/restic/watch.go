@@ -41,8 +41,8 @@ func (r Repository) runWithWatchdog(ctx context.Context, c command) *Error {
 	return r.exec(ctx, c)
 }
 
-// watchForStall returns the reason to stop a run, or nil when ctx ends. A run that makes no progress gets normal priority
-// for the second half of its time, so that a busy host does not look like a stall.
+// watchForStall returns the reason to stop a run of restic, or nil when ctx ends. After half of the stall timeout without
+// progress, restic gets normal priority, so that a busy host does not look like a stall.
 func (r Repository) watchForStall(ctx context.Context, c command) *Error {
 	m, wait := c.meter, r.wait
 	if wait == nil {
@@ -79,7 +79,7 @@ func (r Repository) watchForStall(ctx context.Context, c command) *Error {
 // workDone measures how much a run of restic has done so far.
 type workDone struct {
 	steps   int64 // lines of output that differ from the one before
-	bytes   int64 // read and written, without that output
+	bytes   int64 // bytes that restic has read and written, excluding its standard output
 	unknown bool  // the kernel does not count bytes
 }
 
@@ -89,7 +89,7 @@ func (w workDone) hasAdvancedSince(last workDone) bool {
 
 // progressMeter measures the work of one run of restic. Only one goroutine calls noteLine.
 type progressMeter struct {
-	pid            atomic.Int64 // 0: restic does not run
+	pid            atomic.Int64 // restic's pid; 0 while it is not running
 	steps, printed atomic.Int64
 	lastLine       string
 }
@@ -111,7 +111,7 @@ func (m *progressMeter) noteLine(line []byte) {
 func (m *progressMeter) read() workDone {
 	w := workDone{steps: m.steps.Load(), bytes: -m.printed.Load(), unknown: true}
 	session := int(m.pid.Load())
-	pids, _ := program.Pids() // then the bytes are unknown
+	pids, _ := program.Pids() // on an error the byte count stays unknown
 	for _, pid := range pids {
 		if st, err := program.ReadStat(pid); err != nil || session == 0 || st.Session != session {
 			continue
