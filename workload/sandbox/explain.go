@@ -14,9 +14,9 @@ import (
 // maxSummary bounds the part of standard error that an error quotes, in bytes.
 const maxSummary = 300
 
-// limitErrorIn returns an error if stderr shows that the program's runtime (Go or Rust) ran out of memory or threads,
+// limitErrorFromStderr returns an error if stderr shows that the program's runtime (Go or Rust) ran out of memory or threads,
 // and otherwise nil.
-func limitErrorIn(stderr string, limits Limits) error {
+func limitErrorFromStderr(stderr string, limits Limits) error {
 	switch {
 	case regexp.MustCompile(`(?m)^(fatal error: .*(out of memory|cannot allocate memory)|memory allocation of \d+ bytes failed)`).MatchString(stderr):
 		return limits.memoryError()
@@ -31,7 +31,7 @@ func explainExit(status syscall.WaitStatus, stderr string, limits Limits) error 
 	if status.Signal() == syscall.SIGSYS {
 		return errors.New("it tried to start a process")
 	}
-	if err := limitErrorIn(stderr, limits); err != nil {
+	if err := limitErrorFromStderr(stderr, limits); err != nil {
 		return err
 	}
 	how := fmt.Sprintf("exited with status %d", status.ExitStatus())

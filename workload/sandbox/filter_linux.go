@@ -24,7 +24,7 @@ var harmlessCalls = []uint32{
 // Verdicts of the filter.
 const (
 	verdictAllow   = unix.SECCOMP_RET_ALLOW
-	verdictKill    = unix.SECCOMP_RET_KILL_PROCESS // by SIGSYS
+	verdictKill    = unix.SECCOMP_RET_KILL_PROCESS // kills the process with SIGSYS
 	verdictRefuse  = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)
 	verdictUnknown = unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS) // a C library then tries an older call
 )
@@ -53,8 +53,8 @@ func seccompFilter(execKey uint64) (code []unix.SockFilter) {
 	const thread = unix.CLONE_THREAD | unix.CLONE_FILES
 	rule(verdictAllow, slices.Concat(harmlessCalls, archHarmless))
 	rule(verdictAllow, []uint32{unix.SYS_CLONE}, seccompCondition{args, thread, thread})
-	rule(verdictAllow, []uint32{unix.SYS_MMAP}, seccompCondition{args + 3*8, unix.MAP_SHARED | unix.MAP_GROWSDOWN | unix.MAP_HUGETLB, 0}) // RLIMIT_DATA counts none of these
-	rule(verdictAllow, []uint32{unix.SYS_FCNTL}, seccompCondition{args + 1*8, all &^ 3, 0})                                               // F_DUPFD to F_GETFL
+	rule(verdictAllow, []uint32{unix.SYS_MMAP}, seccompCondition{args + 3*8, unix.MAP_SHARED | unix.MAP_GROWSDOWN | unix.MAP_HUGETLB, 0}) // no shared, stack or huge-page mappings, which RLIMIT_DATA does not count
+	rule(verdictAllow, []uint32{unix.SYS_FCNTL}, seccompCondition{args + 1*8, all &^ 3, 0})                                               // only the fcntl commands 0 to 3: F_DUPFD, F_GETFD, F_SETFD and F_GETFL
 	rule(verdictAllow, []uint32{unix.SYS_EXECVEAT}, seccompCondition{args + 5*8, all, uint32(execKey)}, seccompCondition{args + 5*8 + 4, all, uint32(execKey >> 32)})
 	rule(verdictKill, append([]uint32{unix.SYS_CLONE, unix.SYS_EXECVE, unix.SYS_EXECVEAT}, archForks...))
 	rule(verdictRefuse, []uint32{unix.SYS_OPENAT, unix.SYS_SOCKET, unix.SYS_MMAP})

@@ -64,7 +64,7 @@ func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io
 			return
 		}
 		closeAll(&theirs)
-		defer context.AfterFunc(ctx, func() { closeAll(&ours) })() // without a filter, a child could hold the pipes
+		defer context.AfterFunc(ctx, func() { closeAll(&ours) })() // without a seccomp filter, a child of the program could keep the pipes open
 
 		var streams sync.WaitGroup
 		var cut error
@@ -113,8 +113,8 @@ func supervise(ctx context.Context, process *os.Process, limits Limits) (syscall
 			if stat.Resident > limits.Memory {
 				reason = limits.memoryError()
 			}
-			// A process whose main thread has ended shows no memory, so it must not go on. The
-			// signal does not change the status of a process that exits as a whole.
+			// Also kill a process whose main thread has ended, because its memory can no longer be measured. If the whole
+			// process is exiting anyway, the signal does not change its exit status.
 			if reason != nil || stat.Exiting {
 				_ = process.Kill()
 			}
@@ -122,7 +122,7 @@ func supervise(ctx context.Context, process *os.Process, limits Limits) (syscall
 			if err != nil {
 				return 0, fmt.Errorf("it cannot be awaited: %w", err)
 			}
-			return state.Sys().(syscall.WaitStatus), cmp.Or(reason, context.Cause(ctx)) // the end of ctx also cuts the input
+			return state.Sys().(syscall.WaitStatus), cmp.Or(reason, context.Cause(ctx)) // report an ended ctx even after a clean exit: the input may have been cut off
 		}
 	}
 }

@@ -27,7 +27,7 @@ func newExecutable() (*executable, error) {
 func (e *executable) seal() error { return errors.Join(e.file.Chmod(0o500), e.file.Close()) }
 
 func (e *executable) close() error {
-	e.file.Close() // open only if the program was refused
+	e.file.Close() // the file is still open only if Load has refused the program
 	return os.Remove(e.file.Name())
 }
 

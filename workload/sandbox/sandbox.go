@@ -23,9 +23,9 @@ const MaxProgram = 64 << 20
 
 // Limits bounds one run.
 type Limits struct {
-	Time   time.Duration // elapsed; zero: 1 s
-	Memory int64         // resident, in bytes; zero: 256 MiB
-	Output int           // in bytes, of standard output and of standard error each; zero: 2 MiB
+	Time   time.Duration // limit on wall-clock time; default 1 s
+	Memory int64         // limit on resident memory, in bytes; default 256 MiB
+	Output int           // limit in bytes on each of standard output and standard error; default 2 MiB
 }
 
 // The phrases by which Unenforced names the parts of the isolation.
@@ -43,7 +43,8 @@ type Program struct {
 	file *executable  // nil after Close
 }
 
-// Load copies a program. It refuses one that is larger than MaxProgram, or that this machine cannot run.
+// Load reads an executable from r into a private file. It refuses one that is larger than MaxProgram, or that this machine
+// cannot run.
 func Load(r io.Reader) (*Program, error) {
 	file, err := newExecutable()
 	if err != nil {
@@ -104,8 +105,8 @@ func (p *Program) Run(ctx context.Context, input []byte, limits Limits) (output 
 	status, err := p.file.run(running, bytes.NewReader(input), stdout, stderr, limits)
 
 	switch {
-	case stdout.full || stderr.full: // perhaps with the trace that follows a fatal error
-		return nil, cmp.Or(limitErrorIn(string(stderr.data), limits), fmt.Errorf("it printed more than %s", formatSize(int64(limits.Output))))
+	case stdout.full || stderr.full: // stderr may have overflowed with the stack trace of a fatal error
+		return nil, cmp.Or(limitErrorFromStderr(string(stderr.data), limits), fmt.Errorf("it printed more than %s", formatSize(int64(limits.Output))))
 	case err == nil && status.ExitStatus() == 0:
 		return stdout.data, nil
 	case ctx.Err() != nil:

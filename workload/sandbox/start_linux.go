@@ -29,14 +29,15 @@ const (
 	maxThreads = 128
 	maxFiles   = 16
 	maxStack   = 8 << 20
-	// The Go runtime maps tables that it hardly touches, and reserves address space for more.
+	// Headroom above the memory limit for RLIMIT_DATA and RLIMIT_AS. The Go runtime maps tables that it hardly touches, and
+	// reserves address space for more.
 	dataSlack, addressSlack = 64 << 20, 2 << 30
 )
 
 // isolation says which optional parts of the sandbox are used. They depend on the privileges of this process and on its
 // kernel.
 type isolation struct {
-	user, nobody bool // run as a private user; or as nobody, in a user namespace that lacks those uids
+	user, nobody bool // run under a private uid; or as nobody, if the user namespace lacks such uids
 	pids, filter bool
 	root         *os.File // an empty read-only directory, or nil
 }
@@ -81,7 +82,7 @@ var probed struct {
 func Unenforced() (phrases []string) {
 	i, err := probeIsolation()
 	for phrase, enforced := range map[string]bool{ownUser: i.user, emptyRoot: i.root != nil, ownPIDs: i.pids, noAccess: i.filter} {
-		if !enforced && err == nil { // after an error no program starts
+		if !enforced && err == nil { // if the probe fails, no program starts, so none runs unprotected
 			phrases = append(phrases, phrase)
 		}
 	}
@@ -135,7 +136,7 @@ func (i isolation) addConfinementSyscalls(s *spawn.Script) {
 		s.Add("change the root", unix.SYS_CHROOT, ".")
 	}
 	if i.user || i.nobody {
-		uid := firstUID + unix.Gettid()%uids // the limit on threads counts by user, so concurrent runs differ
+		uid := firstUID + unix.Gettid()%uids // concurrent runs get different uids, because the thread limit counts per user
 		if i.nobody {
 			uid = nobody
 		}
@@ -162,7 +163,7 @@ func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, err
 	if err != nil {
 		return nil, err
 	}
-	if _, err := program.ConfineThread(program.Confinement{Plain: true}); err != nil { // for a normal priority
+	if _, err := program.ConfineThread(program.Confinement{Plain: true}); err != nil { // so that the program starts at normal priority
 		return nil, err
 	}
 
@@ -172,7 +173,7 @@ func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, err
 		s.Add("connect a standard stream", unix.SYS_DUP3, from.Fd(), to, 0)
 	}
 	i.addConfinementSyscalls(&s)
-	s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL) // a change of user clears it
+	s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL) // set after the change of user, which would clear it
 
 	fd, key := e.file.Fd(), rand.Uint64()
 	s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, fd-1, 0).Tolerate(unix.EINVAL) // the range may be empty
@@ -193,7 +194,7 @@ func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, err
 func (i isolation) rlimits(limits Limits) map[int]uint64 {
 	threads := uint64(maxThreads)
 	if host := new(unix.Sysinfo_t); !i.user && unix.Sysinfo(host) == nil {
-		threads += uint64(host.Procs) // the user's other threads count too, and are at most those of the host
+		threads += uint64(host.Procs) // the limit includes the user's other threads; the host's total is an upper bound
 	}
 	return map[int]uint64{
 		unix.RLIMIT_DATA:   uint64(limits.Memory) + dataSlack,
@@ -201,8 +202,8 @@ func (i isolation) rlimits(limits Limits) map[int]uint64 {
 		unix.RLIMIT_STACK:  maxStack,
 		unix.RLIMIT_NPROC:  threads,
 		unix.RLIMIT_NOFILE: maxFiles,
-		unix.RLIMIT_CORE:   1, // unlike 0, it also stops a dump to a program that core_pattern names
-		// Reached only if this process is stopped, and cannot kill the program in time.
+		unix.RLIMIT_CORE:   1, // unlike 0, a limit of 1 also stops core dumps that core_pattern pipes to a program
+		// The CPU limit is a fallback, in case this process is stopped and cannot kill the program at its time limit.
 		unix.RLIMIT_CPU: uint64(limits.Time/time.Second+2) * uint64(runtime.NumCPU()),
 	}
 }
