@@ -25,7 +25,7 @@ type Users interface {
 // Store implements workload.SecretFiles. A copy's directory is <root>/<app>/<n>.
 type Store struct {
 	root  string
-	err   error // why there is no root
+	err   error // set if none of the candidate root directories is in memory
 	users Users
 
 	mu sync.Mutex // held while the parents of the copies' directories are made or removed
@@ -49,7 +49,7 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	if err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if err := s.makeDir(dir); err != nil { // first, so that List finds a reserved user after a crash
+	if err := s.makeDir(dir); err != nil { // before Reserve, so that after a crash List finds every copy with a reserved user
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
 	}
 
@@ -60,9 +60,9 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 
 	err = writeSecrets(dir, spec.Secrets, uid, gid, 0o400)
 	if err == nil && spec.Container.OwnNetwork() {
-		err = writeOpenSecrets(OpenDir(dir), spec.Secrets)
+		err = writeWorldReadableSecrets(OpenDir(dir), spec.Secrets)
 	} else if err == nil {
-		err = os.RemoveAll(dir + openSuffix) // of an earlier version
+		err = os.RemoveAll(dir + openSuffix) // an earlier version of the app may have left world-readable duplicates
 	}
 	if err != nil {
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
@@ -76,7 +76,7 @@ const filesSuffix = ".files"
 // ReserveFiles implements workload.FilesKeeper.
 func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir string, uid, gid int, err error) {
 	if own, err := s.Dir(spec.ID); err == nil {
-		if err := s.makeDir(own); err != nil { // as in Write
+		if err := s.makeDir(own); err != nil { // before Reserve, so that after a crash List finds every copy with a reserved user
 			return "", 0, 0, fmt.Errorf("write the files of %s: %w", spec.ID, err)
 		}
 		dir = own + filesSuffix
@@ -85,14 +85,15 @@ func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir strin
 	return dir, uid, gid, err
 }
 
-// openSuffix is appended to a copy's secrets directory to name the parent of its OpenDir.
+// openSuffix is appended to the path of a copy's secrets directory. The result is the parent of the directory with the
+// world-readable duplicates of the secrets (see OpenDir).
 const openSuffix = ".open"
 
 // OpenDir returns the directory with world-readable duplicates of the secrets in dir. Only containers with their own
 // network have it. On the host only root can reach it.
 func OpenDir(dir string) string { return filepath.Join(dir+openSuffix, "secrets") }
 
-func writeOpenSecrets(dir string, secrets []workload.Secret) error {
+func writeWorldReadableSecrets(dir string, secrets []workload.Secret) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -135,9 +136,9 @@ func writeSecrets(dir string, secrets []workload.Secret, uid, gid int, mode fs.F
 		}
 	}
 
-	mode |= mode >> 2 // who may read may enter
+	mode |= mode >> 2 // add the execute bit wherever the read bit is set
 	if os.Geteuid() != 0 {
-		mode |= 0o200 // the agent is the same user, and has to write again
+		mode |= 0o200 // an unprivileged agent owns the directory, and must be able to update it
 	}
 	return errors.Join(os.Lchown(dir, uid, gid), os.Chmod(dir, mode))
 }
@@ -177,7 +178,7 @@ func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 	}
 
 	s.mu.Lock()
-	if os.Remove(filepath.Dir(dir)) == nil { // fails while other copies have theirs
+	if os.Remove(filepath.Dir(dir)) == nil { // fails while other copies of the app still have secrets
 		_ = os.Remove(s.root)
 	}
 	s.mu.Unlock()
