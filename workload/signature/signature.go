@@ -32,7 +32,8 @@ const (
 	// the content into memory.
 	MaxLegacy = 64 << 20
 
-	// prehashSize is the size of the hash that a pre-hashed minisign signature signs. See verifyLegacy for why it matters.
+	// prehashSize is the size in bytes of the file hash that minisign signs in its pre-hashed mode. verifyLegacy refuses
+	// content of this size, because it could be such a hash.
 	prehashSize = 64
 )
 
@@ -49,7 +50,7 @@ var (
 // Signature is a parsed signature. It proves nothing before it is checked.
 type Signature struct {
 	text string
-	mini *minisign.Signature // one of the two is set
+	mini *minisign.Signature // exactly one of mini and ssh is set
 	ssh  *sshsig.Signature
 }
 
@@ -97,7 +98,7 @@ func (s Signature) parseSSH(b []byte) (Signature, error) {
 // String is the text that was parsed.
 func (s Signature) String() string { return s.text }
 
-// KeyID names the key that the signature claims to be made by, as Key.ID.
+// KeyID returns the id of the key that the signature claims to be made by, in the format of Key.ID.
 func (s Signature) KeyID() string {
 	if s.ssh != nil {
 		return ssh.FingerprintSHA256(s.ssh.PublicKey)
@@ -105,14 +106,14 @@ func (s Signature) KeyID() string {
 	return minisignID(s.mini.KeyID)
 }
 
-// Check verifies that s is k's signature of the package with the given digest. It first tries whether the digest line
-// was signed. Otherwise it calls open, once, and reads the package to the end. If open is nil, it then returns
-// ErrNeedsContent. Read errors are returned unchanged.
+// Check verifies that s is k's signature of the package with the given digest. It first checks whether the digest line was
+// signed. If not, it calls the open function once and verifies the package's whole content, or returns ErrNeedsContent if
+// that function is nil. Read errors are returned unchanged.
 func (s Signature) Check(k Key, digest string, open func() (io.ReadCloser, error)) error {
 	if s.KeyID() != k.ID() || (s.ssh != nil) != (k.ssh != nil) {
 		return ErrOtherKey
 	}
-	for _, line := range []string{digest + "\n", digest} { // editors and echo differ
+	for _, line := range []string{digest + "\n", digest} { // the signed digest file may or may not end in a newline
 		if s.verifyContent(k, strings.NewReader(line)) == nil {
 			return nil
 		}
@@ -155,9 +156,9 @@ func (s Signature) verifyContent(k Key, r io.Reader) error {
 	return nil
 }
 
-// verifyLegacy checks a legacy minisign signature, which signs the content itself and not its hash. It refuses content
-// of prehashSize bytes: minisign does not sign which of its two modes was used, so a pre-hashed signature of any file is
-// also a valid legacy signature of that file's hash, which nobody has signed.
+// verifyLegacy checks a legacy minisign signature, which signs the content itself and not its hash. It refuses content of
+// exactly prehashSize bytes, to prevent a forgery. minisign does not sign which of its two modes was used, so a pre-hashed
+// signature of a file would also pass as a legacy signature of a package that consists of that file's hash.
 func (s Signature) verifyLegacy(k Key, r io.Reader) error {
 	content, err := io.ReadAll(io.LimitReader(r, MaxLegacy+1))
 	switch {
