@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// The formats.
+// The supported formats of system packages.
 const (
 	Deb = "deb"
 	RPM = "rpm"
@@ -32,14 +32,14 @@ const Name = "ganglion"
 // Info describes a package of ganglion.
 type Info struct {
 	Format  string
-	Arch    string // as Go names it
-	Version string // as the package manager shows it
+	Arch    string // architecture, as a GOARCH value
+	Version string // package version, as dpkg or rpm shows it
 }
 
-// Release returns the version as the agent in the package names it. It reverses pkg_version of
+// Release converts the deb or rpm version to the release name that the packaged agent reports. It reverses pkg_version of
 // packaging/build.sh.
 func (i Info) Release() string {
-	v, _, _ := strings.Cut(i.Version, "-") // the revision of the package
+	v, _, _ := strings.Cut(i.Version, "-") // drop the package revision after the dash
 	if stamp := untaggedPrefix().FindString(v); stamp != "" {
 		return strings.ReplaceAll(v[len(stamp):], ".", "-")
 	}
@@ -146,7 +146,7 @@ func readControl(r io.Reader) (textproto.MIMEHeader, error) {
 
 // The tags of an rpm.
 const (
-	tagSize    = 1000 // in the signature: the bytes of header and payload
+	tagSize    = 1000 // tag in the signature section: size of header and payload, in bytes
 	tagName    = 1000
 	tagVersion = 1001
 	tagRelease = 1002
@@ -156,7 +156,7 @@ const (
 // readRPM reads the name and version of an rpm. The signature section follows a lead of 96 bytes, and the header follows
 // that at a multiple of 8.
 func readRPM(file *io.SectionReader) (name string, info Info, err error) {
-	signature, end, err := readTags(file, 96)
+	signature, end, err := readRPMHeaderTags(file, 96)
 	if err != nil {
 		return "", info, err
 	}
@@ -164,7 +164,7 @@ func readRPM(file *io.SectionReader) (name string, info Info, err error) {
 	if size := signature[tagSize]; len(size) >= 4 && at+int64(binary.BigEndian.Uint32(size)) > file.Size() {
 		return "", info, errShort
 	}
-	tags, _, err := readTags(file, at)
+	tags, _, err := readRPMHeaderTags(file, at)
 	text := func(tag uint32) string {
 		s, _, _ := bytes.Cut(tags[tag], []byte{0})
 		return string(s)
@@ -172,8 +172,8 @@ func readRPM(file *io.SectionReader) (name string, info Info, err error) {
 	return text(tagName), Info{RPM, text(tagArch), text(tagVersion) + "-" + text(tagRelease)}, err
 }
 
-// readTags parses the rpm header at an offset. For each tag it returns the header's data from the start of the tag's value on.
-func readTags(file *io.SectionReader, at int64) (tags map[uint32][]byte, end int64, err error) {
+// readRPMHeaderTags parses the rpm header at an offset. For each tag it returns the header's data from the start of the tag's value on.
+func readRPMHeaderTags(file *io.SectionReader, at int64) (tags map[uint32][]byte, end int64, err error) {
 	head, err := readRange(file, at, 16)
 	if err != nil {
 		return nil, 0, err
