@@ -64,7 +64,7 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 		known[u.Name] = kept
 	}
 
-	d.endChecks(ctx)
+	d.endLeftoverCheckUnits(ctx)
 	slices.SortFunc(handles, func(a, b workload.Handle) int {
 		x, y := a.Instance(), b.Instance()
 		return cmp.Or(cmp.Compare(x.Spec.ID.App, y.Spec.ID.App), x.Spec.ID.N-y.Spec.ID.N, x.Pid-y.Pid)
@@ -104,7 +104,7 @@ const adoptSettleTimeout = 2 * time.Second
 
 // adopt takes over one unit. It returns nil if the unit has ended meanwhile.
 func (d *Driver) adopt(ctx context.Context, u listedUnit, id workload.CopyID) (*handle, error) {
-	spec, n := d.specOf(ctx, u, id)
+	spec, n := d.readOrRebuildSpec(ctx, u, id)
 	h := d.newHandle(u.Name, spec, n)
 	d.bus.watch(u.Name, h)
 
@@ -145,7 +145,7 @@ func (d *Driver) adopt(ctx context.Context, u listedUnit, id workload.CopyID) (*
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.noStaleUnits = true
-	if s.live != nil { // a second one of this copy: the planner will choose
+	if s.live != nil { // two units run the same copy; the planner will choose one
 		d.log.Warn("two units of one copy", "copy", id.String(), "unit", u.Name)
 	}
 	s.setCurrentUnit(h)
@@ -164,7 +164,7 @@ func (d *Driver) readUnit(ctx context.Context, h *handle) error {
 		h.onPropertiesChanged(iface, props)
 		read[i] = props
 	}
-	h.resumeAdopted(read[0], read[1])
+	h.resumeIfLeftPaused(read[0], read[1])
 	return nil
 }
 

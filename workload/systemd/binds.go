@@ -18,22 +18,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// PinsDir has one directory of pins for each unit that has bind mounts and runs no image. It lies outside of
-// /run/ganglion, so that nobody who removes that directory descends into the files of a bind.
+// PinsDir is where the sources of bind mounts are mounted in advance ("pinned"), in one subdirectory for each unit that has
+// bind mounts and runs no image. It lies outside of /run/ganglion, so that removing that directory recursively cannot delete
+// the mounted files.
 //
 // PID 1 mounts the binds at each start of a unit, and follows every symlink. A pin is a mount of a bind's source that
 // was opened without following symlinks, so no copy can redirect it later.
 const PinsDir = "/run/ganglion-binds"
 
-// pinnedBind is a bind mount with the substitute paths that PID 1 gets where the real ones are unsafe.
+// pinnedBind is a bind mount with optional substitutes for its source and target paths. PID 1 gets a substitute if the real
+// path could be redirected by a symlink, or cannot be written in a unit file.
 type pinnedBind struct {
 	workload.Bind
-	pin  string // where the source is pinned (see PinsDir); empty if Source is safe to use
+	pin  string // path in PinsDir at which the source is mounted; empty if Source is safe to use
 	link string // a symlink to Path; empty if a unit file can hold Path as it is
 }
 
 func pinnedBindsOf(unit string, spec workload.Spec) (pins []pinnedBind) {
-	if spec.Container != nil { // the launcher mounts them
+	if spec.Container != nil { // the container launcher mounts the binds itself
 		return nil
 	}
 	for i, b := range spec.Binds {
@@ -57,8 +59,8 @@ func (p pinnedBind) isMissing() bool {
 	})
 }
 
-// bindProps returns the properties for the bind mounts of a new unit. It reuses the pins of runningUnit, if none is
-// missing. Otherwise it makes pins that last until unpinBindSources.
+// bindProps returns the properties for the bind mounts of a new unit. It reuses the sources that are mounted in PinsDir for
+// runningUnit, if none is missing. Otherwise it mounts them for the new unit, until unpinBindSources.
 func bindProps(unit, runningUnit string, spec workload.Spec) (props []property, err error) {
 	pins := pinnedBindsOf(runningUnit, spec)
 	if slices.ContainsFunc(pins, pinnedBind.isMissing) {
@@ -130,7 +132,7 @@ func unpinBindSources(unit string) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	_ = inPID1MountNamespace(func(int) error { // the pins of a unit that is gone do no harm
+	_ = inPID1MountNamespace(func(int) error { // errors are ignored: leftover mounts of an ended unit do no harm
 		for _, e := range entries {
 			path := filepath.Join(dir, e.Name())
 			_ = unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)

@@ -14,8 +14,8 @@ import (
 // unbounded is PID 1's value for a limit that is not set.
 const unbounded = uint64(math.MaxUint64)
 
-// percent is 1 % of a core in PID 1's unit of CPU quotas, microseconds per second. PID 1 stores whole percents only, and
-// loses fractions at the next reload.
+// percent is 1 % of a core in microseconds per second, which is how systemd measures CPU quotas. PID 1 stores whole percents
+// only, and loses fractions at the next reload.
 const percent = 10_000
 
 // limitProperty names a unit property that limits a resource.
@@ -73,7 +73,7 @@ type Held struct {
 	File   string   `json:"file"`             // the drop-in to which PID 1 writes the setting
 	Before *string  `json:"before,omitempty"` // the drop-in's earlier content; nil: there was none
 	Own    uint64   `json:"own"`              // the unit's limit without the throttle, when last seen
-	Told   []uint64 `json:"told"`             // values that may have been sent to PID 1
+	Told   []uint64 `json:"told"`             // limits that the throttle may have sent to PID 1, to recognise its own changes
 }
 
 // settingState is the current state of one setting of a unit.
@@ -92,9 +92,10 @@ func (b limitProperty) isSetByThrottle(was Held, text *string) bool {
 	return ok && slices.Contains(was.Told, v)
 }
 
-// planThrottle decides how to lower a setting to limit, given its recorded and its current state. hold is false if no
-// limit is wanted or the unit's own limit is as tight. A value that others have set meanwhile becomes the unit's own,
-// and is restored when the throttle ends. send reports whether PID 1 needs the new value.
+// planThrottle decides how to lower one setting of a unit to limit, given the recorded throttle and the setting's current
+// state. The result hold reports whether a throttle is needed; it is false if no limit is wanted or the unit's own limit is
+// at least as tight. The result send reports whether PID 1 needs the new value. A value that others have set meanwhile
+// counts as the unit's own limit, and is restored when the throttle ends.
 func (b limitProperty) planThrottle(was Held, held bool, current settingState, limit uint64) (next Held, hold, send bool) {
 	if limit == unbounded {
 		return Held{}, false, false

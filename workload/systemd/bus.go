@@ -32,7 +32,7 @@ type unitWatcher interface {
 type bus struct {
 	socket string
 	log    *slog.Logger
-	wg     sync.WaitGroup // readers
+	wg     sync.WaitGroup // goroutines that read D-Bus signals
 
 	reloads reloadState
 
@@ -83,7 +83,7 @@ func (b *bus) close() {
 	b.wg.Wait()
 }
 
-// refreshSignal names the synthetic signal that refresh queues. PID 1 never sends it.
+// refreshSignal names the synthetic D-Bus signal that refreshUnitState queues. PID 1 never sends it.
 const refreshSignal = "ganglion.LookedAt"
 
 // readSignals passes signals to the watchers until the connection ends, and then
@@ -116,7 +116,7 @@ func (b *bus) deliverSignals(conn pid1.Conn) {
 				return
 			}
 			b.deliverSignal(conn, s)
-		case <-conn.Context().Done(): // also if the connection ended before the channel was registered
+		case <-conn.Context().Done(): // needed if the connection ended before the signal channel was registered
 			return
 		}
 	}
@@ -142,12 +142,12 @@ func (b *bus) refreshUnitState(conn pid1.Conn, path dbus.ObjectPath) {
 	seen := &dbus.Signal{Name: refreshSignal, Path: path}
 	for _, iface := range []string{pid1.Service, pid1.Unit} {
 		var props map[string]dbus.Variant
-		ctx, cancel := context.WithTimeout(context.Background(), reloadTimeout) // the next reload may have begun
+		ctx, cancel := context.WithTimeout(context.Background(), reloadTimeout) // a long timeout, because PID 1 may already be in another daemon-reload
 		err := conn.Object(pid1.Name, path).CallWithContext(ctx, pid1.Properties+"GetAll", 0, iface).Store(&props)
 		cancel()
 		if err != nil {
 			b.log.Debug("read the state of a unit", "path", string(path), "error", err)
-			return // the connection has ended again; the next one reads every unit
+			return // the connection is lost again; all units are read again after the reconnect
 		}
 		seen.Body = append(seen.Body, props)
 	}

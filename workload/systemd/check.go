@@ -68,7 +68,7 @@ func (d *Driver) runCheck(ctx context.Context, s *copySlot, p *preparedStart, w 
 	if err != nil {
 		return err
 	}
-	return checkOutcome(p, result, svc)
+	return healthCheckError(p, result, svc)
 }
 
 // runBesideCopy runs a command next to a copy, in a separate unit, until the command exits or ctx ends.
@@ -80,7 +80,7 @@ func (d *Driver) runBesideCopy(ctx context.Context, s *copySlot, p *preparedStar
 	defer leave()
 
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
-	first, props := d.checkProps(s, p)
+	first, props := d.healthCheckUnitProps(s, p)
 	if p.image != nil && first.Pid == 0 {
 		return "", svc, container.Explain(p.spec.ID, container.ErrNotRunning)
 	}
@@ -102,11 +102,11 @@ func (d *Driver) runBesideCopy(ctx context.Context, s *copySlot, p *preparedStar
 	props = slices.Concat(props, more, files, binds)
 
 	kept := newOneShotUnit(d.bus, unit)
-	kept.started = func() { launched(pauses.Part{Group: unit}) } // see resolveUnitCgroups
+	kept.started = func() { launched(pauses.Part{Group: unit}) } // resolveUnitCgroups later replaces the unit name by its cgroup directory
 	if result, svc, err = kept.run(ctx, props); err != nil {
-		return "", svc, errors.Join(checkAbortedError(ctx, err), d.bus.endUnitUncancelled(ctx, unit))
+		return "", svc, errors.Join(checkAbortedError(ctx, err), d.bus.endUnitIgnoringCancel(ctx, unit))
 	}
-	if err := d.bus.endUnitUncancelled(ctx, unit); err != nil {
+	if err := d.bus.endUnitIgnoringCancel(ctx, unit); err != nil {
 		d.log.Warn("the unit of an ended command stays loaded", "unit", unit, "error", err)
 	}
 	return result, svc, p.launcherError(unit)
@@ -119,14 +119,15 @@ func checkAbortedError(ctx context.Context, err error) error {
 	return fmt.Errorf("the check was ended: %w", err)
 }
 
-// checkProps returns the copy's running instance, and the properties of a check's unit that name no files.
-func (d *Driver) checkProps(s *copySlot, p *preparedStart) (first workload.Instance, props []property) {
+// healthCheckUnitProps returns the copy's running instance, and the properties for the unit of a health check, except those that refer
+// to per-unit files.
+func (d *Driver) healthCheckUnitProps(s *copySlot, p *preparedStart) (first workload.Instance, props []property) {
 	first.Start = 1
-	props = append(append(p.props, retentionProps(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
+	props = append(append(p.props, unitRetentionProps(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
 		prop("Restart", restartNo), prop("TimeoutStopUSec", usec(time.Second)))
 	if h := s.runningUnit(); h != nil {
 		first = h.copyInstance()
-		props = append(props, prop("JoinsNamespaceOf", []string{h.unit})) // the same private /tmp
+		props = append(props, prop("JoinsNamespaceOf", []string{h.unit})) // the check shares the copy's private /tmp
 		props = append(props, joinRuntimeDirProps(p.spec)...)
 	}
 	return first, props
@@ -135,7 +136,7 @@ func (d *Driver) checkProps(s *copySlot, p *preparedStart) (first workload.Insta
 // runningUnit returns the slot's current unit, or nil, without waiting for a Start in progress.
 func (s *copySlot) runningUnit() *handle { return s.current.Load() }
 
-func checkOutcome(p *preparedStart, result string, svc serviceState) error {
+func healthCheckError(p *preparedStart, result string, svc serviceState) error {
 	switch {
 	case result != "done" && svc.setupFailed():
 		return explainSetupFailure(p, svc.status)
@@ -156,8 +157,8 @@ func readCapped(r io.Reader) []byte {
 	return b
 }
 
-// endChecks ends and unloads the checks that an earlier agent process left.
-func (d *Driver) endChecks(ctx context.Context) {
+// endLeftoverCheckUnits ends and unloads the checks that an earlier agent process left.
+func (d *Driver) endLeftoverCheckUnits(ctx context.Context) {
 	units, err := d.bus.listUnits(ctx, checkPrefix+d.tag+"*"+unitSuffix)
 	for _, u := range units {
 		ctx, cancel := context.WithTimeout(ctx, time.Second) // a process that hangs in the kernel must not hold up the agent

@@ -15,11 +15,11 @@ const maxArgBytes = 128 << 10
 
 // execStartFor returns the ExecStart value that runs argv.
 //
-// PID 1 expands $NAME in arguments, and turns $$ into $. It also writes the command to the unit's file, which systemd
-// 252 reads back wrongly if the command has a $ or a semicolon: \$ and \; keep their backslash. (The newer ExecStartEx,
-// which can turn expansion off, is not read back at all.) A reload may come before any start, even a unit's first. So
-// such a command, which is almost always a shell command anyway, is encoded in a shell script. It is passed directly
-// only if it is too long for that and starts only once.
+// A command with a $ or a semicolon, which is almost always a shell command anyway, is encoded in a shell script. PID 1
+// expands $NAME in arguments, and turns $$ into $. It also writes the command to the unit's file and reads it back at a
+// reload, which may come even before the first start. Systemd 252 then wrongly keeps the backslash of \$ and \;. (The newer
+// ExecStartEx, which can turn expansion off, is not read back at all.) Such a command is passed directly only if the script
+// would be too long and PID 1 never restarts the unit.
 func execStartFor(path string, argv []string, spec workload.Spec) execStart {
 	marked := slices.ContainsFunc(argv, workload.HasSecretMark)
 	if !marked && !strings.ContainsAny(strings.Join(argv, ""), "$;") {
@@ -43,7 +43,7 @@ func execStartFor(path string, argv []string, spec workload.Spec) execStart {
 // The shell execs the program, so the pid stays the same.
 func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	var script strings.Builder
-	for _, name := range []string{"PWD", "OLDPWD", "SHLVL"} { // added by shells
+	for _, name := range []string{"PWD", "OLDPWD", "SHLVL"} { // the shell would add these variables to the environment
 		if _, ok := spec.Env[name]; !ok {
 			script.WriteString("unset " + name + "\n")
 		}
@@ -53,8 +53,8 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	words, hidden := shellQuote(path), ""
 	for _, arg := range argv[1:] {
 		words += " " + workload.ReplaceMarks(shellQuote(arg), func(name string) string {
-			hidden += " " + argumentVar(name)
-			return `'"$` + argumentVar(name) + `"'`
+			hidden += " " + secretArgumentVarName(name)
+			return `'"$` + secretArgumentVarName(name) + `"'`
 		})
 	}
 	if hidden == "" {
@@ -76,19 +76,19 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	return b.String()
 }
 
-// secretArguments returns the environment variables from which the script of wrapInShell takes the secrets in argv. The
+// secretArgumentEnv returns the environment variables from which the script of wrapInShell takes the secrets in argv. The
 // secrets must stay out of the unit's command, which all users of the host can read.
-func secretArguments(spec workload.Spec, argv []string) (env []string) {
+func secretArgumentEnv(spec workload.Spec, argv []string) (env []string) {
 	words := strings.Join(argv, " ")
 	for _, s := range spec.Secrets {
 		if s.Name != "" && strings.Contains(words, workload.SecretMark(s.Name)) {
-			env = append(env, argumentVar(s.Name)+"="+string(s.Value))
+			env = append(env, secretArgumentVarName(s.Name)+"="+string(s.Value))
 		}
 	}
 	return env
 }
 
-func argumentVar(secret string) string { return fmt.Sprintf("GANGLION_ARG_%X", secret) }
+func secretArgumentVarName(secret string) string { return fmt.Sprintf("GANGLION_ARG_%X", secret) }
 
 // shellQuote quotes an argument for a shell.
 func shellQuote(arg string) string { return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'" }

@@ -24,7 +24,7 @@ const varLib = "/var/lib"
 
 const (
 	appsDir  = "apps"
-	stateDir = "state" // STATE_DIR, in the copy's own directory
+	stateDir = "state" // subdirectory of a copy's directory that the copy gets as STATE_DIR
 )
 
 // dirs locates the driver's files and the directories of copies.
@@ -36,7 +36,7 @@ type dirs struct {
 	containers *container.Host
 
 	// These fields are set if data_dir was moved.
-	earlierApps []string // earlier values of apps
+	earlierApps []string // former parents of the copies' directories, relative to /var/lib
 	movedApps   string   // absolute parent of the copies' directories that moved with data_dir
 	earlierTags []string // unit name tags (see dataDirTag) of earlier data_dir paths, from the unit records
 }
@@ -77,13 +77,13 @@ func makeDirs(dir string) (dirs, error) {
 	return d, errors.Join(os.Chmod(filepath.Dir(apps), 0o711), os.Chmod(apps, 0o711)) // the umask may have removed bits from both modes
 }
 
-// copySELinuxLabel gives a directory the SELinux label of data_dir, if that is the label of the package's
-// module. A new directory inherits the label of /var/lib, under which PID 1 may not move its content.
+// copySELinuxLabel gives a directory the SELinux label of data_dir, if that label comes from ganglion's own SELinux module.
+// A new directory would otherwise inherit the label of /var/lib, under which PID 1 may not move its content.
 func copySELinuxLabel(dataDir, dir string) {
 	const name = "security.selinux"
 	label := make([]byte, 256)
 	if n, err := syscall.Getxattr(dataDir, name, label); err == nil && strings.Contains(string(label[:n]), ":ganglion_var_lib_t:") {
-		_ = syscall.Setxattr(dir, name, label[:n], 0) // if this fails, the start that PID 1 then refuses reports it
+		_ = syscall.Setxattr(dir, name, label[:n], 0) // a failure shows later, when PID 1 refuses to start a copy
 	}
 }
 
@@ -106,9 +106,9 @@ func unitOfFile(file string) string {
 	return file
 }
 
-// appsBelowVarLib returns data_dir/apps, relative to /var/lib, if data_dir is
-// below /var/lib and on its file system (PID 1 moves directories by rename).
-// Otherwise it returns a separate directory named after data_dir.
+// appsBelowVarLib returns the parent of the copies' directories, relative to /var/lib. That is data_dir/apps if data_dir is
+// below /var/lib and on the same file system, which PID 1 needs to rename directories. Otherwise it is in a separate
+// directory named after a hash of data_dir.
 func appsBelowVarLib(dir string) string {
 	rel, err := filepath.Rel(varLib, dir)
 	if err == nil && rel != "." && filepath.IsLocal(rel) && !strings.HasPrefix(rel, "private/") && sameFileSystem(varLib, dir) {
@@ -191,8 +191,8 @@ func (d dirs) makeCopyDir(spec workload.Spec) error {
 
 const (
 	nobody = 65534
-	// unusedID is a uid that no user has. It must lie outside the range of private users: PID 1 would give the copy that
-	// id, and then leave the owners of the files in the directory as they are.
+	// unusedID is a uid that no user has. It must lie outside systemd's range for dynamic users. Otherwise PID 1 would
+	// assign it to the copy whose directory it owns, and would not change the owners of the files inside.
 	unusedID = 65533
 )
 
@@ -320,11 +320,11 @@ func (d dirs) removeUnitFiles(unit string) {
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
 		_ = durable.Recycle(path)
 	}
-	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.keeperSocket(unit), secretEnvFile(unit), launchFile(unit), launchFile(unit) + container.FaultSuffix} {
+	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.keeperSocket(unit), secretEnvFile(unit), launcherTaskFilePath(unit), launcherTaskFilePath(unit) + container.FaultSuffix} {
 		_ = os.Remove(path)
 	}
 	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // drop-ins of a throttle
-	_ = os.RemoveAll(filepath.Join(runtimeUnits, unit+".d"))   // drop-ins of a freeze or a stop
+	_ = os.RemoveAll(filepath.Join(runtimeUnits, unit+".d"))   // drop-ins that suspend restarts, change the stop signal or keep the CPU limit
 }
 
 // removeUnitFilesExcept removes the files of all units that are not in running.

@@ -25,14 +25,15 @@ import (
 // Config configures the systemd driver.
 type Config struct {
 	Dir  string // the agent's data_dir
-	Host string // GANGLION_HOST
+	Host string // name of this host, which copies get as GANGLION_HOST
 	// Keeper is the command line of keeper.Run, which supervises a copy under a lease. If empty, no such copy can run.
 	Keeper []string
 	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
 	Guard []string
-	// Launcher is the command line of container.RunLauncher, without the file. Empty: no copy can run an image.
+	// Launcher is the command line of container.RunLauncher, which starts copies of images. The driver appends the path of
+	// the launcher's task file. If empty, no copy can run an image.
 	Launcher []string
-	Output   *output.Store // default: one of the driver's own, under Dir/output
+	Output   *output.Store // store for the copies' output; by default the driver opens one in Dir/output
 	// Collector is the command line of an output collector (output.RunCollector), without the
 	// directory. Empty: copies write to files themselves.
 	Collector []string
@@ -89,14 +90,14 @@ type Driver struct {
 // Start or Purge, never while waiting for a copy.
 type copySlot struct {
 	mu            sync.Mutex
-	noStaleUnits  bool // no unit of an earlier agent process runs unadopted
+	noStaleUnits  bool // the copy's units from earlier agent processes were all adopted or ended
 	prep          *preparedStart
 	live          *handle
 	unknownStarts []string // units whose start had an unknown outcome; ended before the next start
 	piped         bool     // the copy writes to pipes
 
-	current atomic.Pointer[handle] // same as live, for checks, which must not wait for a Start
-	gate    pauses.Gate            // has its own lock; a caller passes the gate before it takes mu
+	current atomic.Pointer[handle] // the copy's current unit; health checks read it without waiting for mu
+	gate    pauses.Gate            // serializes pauses with starts and stops; enter it before locking mu
 }
 
 // setCurrentUnit makes h the slot's current unit. The caller holds the lock.

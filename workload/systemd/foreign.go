@@ -18,8 +18,8 @@ import (
 // given up on it. It returns once the unit counts as started or the start has
 // failed. It may be called from any goroutine, and needs no Driver.
 func RestartUnit(ctx context.Context, unit string) error {
-	return withUnit(ctx, "restart", unit, func(p unitConn) error {
-		// Without the reset, PID 1 refuses a unit that it has given up on. An error is
+	return withPID1Connection(ctx, "restart", unit, func(p unitConn) error {
+		// Reset the failed state first, because PID 1 refuses to start a unit that has hit its start limit. An error is
 		// harmless: the next call reports a missing unit.
 		_ = p.call(ctx, "ResetFailedUnit", unit).Err
 		return p.runJob(ctx, "RestartUnit", unit)
@@ -30,13 +30,13 @@ func RestartUnit(ctx context.Context, unit string) error {
 // returns once it is down. A stopped unit is left as it is. Others may start the
 // unit again.
 func StopUnit(ctx context.Context, unit string) error {
-	return withUnit(ctx, "stop", unit, func(p unitConn) error { return p.runJob(ctx, "StopUnit", unit) })
+	return withPID1Connection(ctx, "stop", unit, func(p unitConn) error { return p.runJob(ctx, "StopUnit", unit) })
 }
 
 // SignalUnit sends a signal to the main process of a service that is not a copy.
 // It fails if there is no main process.
 func SignalUnit(ctx context.Context, unit string, sig syscall.Signal) error {
-	return withUnit(ctx, "send "+unix.SignalName(sig)+" to", unit, func(p unitConn) error {
+	return withPID1Connection(ctx, "send "+unix.SignalName(sig)+" to", unit, func(p unitConn) error {
 		return p.call(ctx, "KillUnit", unit, "main", int32(sig)).Err
 	})
 }
@@ -44,7 +44,7 @@ func SignalUnit(ctx context.Context, unit string, sig syscall.Signal) error {
 // unitConn is a connection to PID 1 for one operation on one unit.
 type unitConn struct{ pid1.Conn }
 
-func withUnit(ctx context.Context, verb, unit string, do func(unitConn) error) error {
+func withPID1Connection(ctx context.Context, verb, unit string, do func(unitConn) error) error {
 	conn, err := pid1.Dial(context.Background(), pid1.Socket)
 	if err == nil {
 		if err = conn.Greet(ctx); err == nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// specOf returns a unit's spec and start number from its record. If the record is
+// readOrRebuildSpec returns a unit's spec and start number from its record. If the record is
 // lost, it rebuilds enough from the unit and its process to keep or stop the copy.
-func (d *Driver) specOf(ctx context.Context, u listedUnit, id workload.CopyID) (workload.Spec, int) {
+func (d *Driver) readOrRebuildSpec(ctx context.Context, u listedUnit, id workload.CopyID) (workload.Spec, int) {
 	r, err := d.dirs.readRecord(u.Name)
 	if err == nil && r.Spec.ID == id {
 		return r.Spec, r.Start
@@ -35,18 +35,18 @@ func (d *Driver) specOf(ctx context.Context, u listedUnit, id workload.CopyID) (
 		return spec, n
 	}
 	if stringProp(props, "KillMode") == keeperKillMode {
-		spec.Lease = &workload.Lease{} // the keeper knows the real lease
+		spec.Lease = &workload.Lease{} // a placeholder: the keeper process has the real lease
 		return spec, n
 	}
 
-	spec.Env = userEnv(int(serviceStateOf(props).mainPID))
-	spec.SelfHeal = stringProp(props, "Restart") == restartAlways && spec.Env != nil // otherwise its next start would have no environment
+	spec.Env = declaredEnvOfProcess(int(serviceStateOf(props).mainPID))
+	spec.SelfHeal = stringProp(props, "Restart") == restartAlways && spec.Env != nil // without the process's environment, a restart by PID 1 would get none
 	return spec, n
 }
 
-// userEnv returns the environment of a copy's process without the variables that
+// declaredEnvOfProcess returns the environment of a copy's process without the variables that
 // drivers add.
-func userEnv(pid int) map[string]string {
+func declaredEnvOfProcess(pid int) map[string]string {
 	b, err := program.ReadEnviron(pid)
 	if err != nil || len(b) == 0 {
 		return nil

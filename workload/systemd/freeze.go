@@ -18,7 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// freezeFile is the drop-in that overrides the Restart= that a unit was made with.
+// freezeFile is the name of the drop-in that overrides a unit's original Restart= when an operator freezes or thaws
+// restarts.
 const freezeFile = "restart.conf"
 
 // The values of Restart=.
@@ -39,11 +40,11 @@ type restartFreezer struct {
 	bus   *bus
 	slots func() []*copySlot
 
-	mu     sync.Mutex // serializes calls of set
+	mu     sync.Mutex // serializes calls of restartFreezer.set
 	frozen atomic.Pointer[func(app string) bool]
 }
 
-// set freezes the apps that the function names, and thaws all others.
+// set turns off restarts by PID 1 for the apps for which frozen returns true, and turns them on for all others.
 func (f *restartFreezer) set(ctx context.Context, frozen func(app string) bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -55,7 +56,7 @@ func (f *restartFreezer) set(ctx context.Context, frozen func(app string) bool) 
 	if !f.awaitStarts() {
 		return nil
 	}
-	if err := f.apply(ctx, frozen); err != nil { // these starts may have read the old setting
+	if err := f.apply(ctx, frozen); err != nil { // again, because starts that were in progress may have used the old setting
 		return fmt.Errorf("freeze restarts by PID 1: %w", err)
 	}
 	return nil
@@ -128,7 +129,7 @@ func (f *restartFreezer) setRestartPolicy(ctx context.Context, h *handle, want s
 		return false, err
 	}
 	err = os.WriteFile(path, []byte("[Service]\nRestart="+want+"\n"), 0o644)
-	if h.hasEnded() { // the unit's files are already removed, so nothing else would remove this one
+	if h.hasEnded() { // the unit was already cleaned up, so nothing else would remove this drop-in
 		_ = os.RemoveAll(dir)
 	}
 	return true, err

@@ -23,8 +23,8 @@ import (
 
 const sigkill = int32(syscall.SIGKILL)
 
-// confirmAfter is how long a unit may take from "failed" to its restart before the
-// driver asks whether it has ended.
+// confirmAfter is how long the driver waits for a stopped unit to be restarted, before it asks PID 1 whether the unit has
+// ended for good.
 const confirmAfter = 100 * time.Millisecond
 
 // exitBuffer is how many exits a handle buffers for its reader. With more, the oldest are dropped: the copy's current
@@ -37,7 +37,7 @@ type handle struct {
 	unit    string
 	spec    workload.Spec
 	exited  chan workload.Exit
-	ended   chan struct{} // closed when the unit has ended, or by release
+	ended   chan struct{} // closed when the unit has ended, or the driver stops watching it
 	started chan string   // the result of the start job
 
 	keeperInstance atomic.Pointer[workload.Instance] // the instance that the unit's keeper started last; nil without a keeper
@@ -48,7 +48,7 @@ type handle struct {
 	stopping bool // a Stop is under way, so remaining processes get their grace period
 	finished bool
 	kept     bool // the unit has ended, and stays loaded until unloadEndedUnit
-	released bool // finished without a known exit
+	released bool // the driver stopped watching the unit before it saw the last exit
 }
 
 func (d *Driver) newHandle(unit string, spec workload.Spec, n int) *handle {
@@ -79,8 +79,8 @@ func (h *handle) hasEnded() bool {
 	return h.finished
 }
 
-// recordFirstProcess records the process whose exec has just succeeded. PID 1 normally
-// announces the process before the end of the job; otherwise begin asks for it.
+// recordFirstProcess records the process whose exec has just succeeded. PID 1 normally announces the process before the
+// start job ends; otherwise the unit's properties are read.
 func (h *handle) recordFirstProcess(ctx context.Context) error {
 	h.mu.Lock()
 	known := h.track.svc.lastPID != 0
@@ -134,18 +134,18 @@ func (h *handle) confirmUnitEnded() {
 
 	props, err := h.d.bus.unitProperties(context.Background(), h.unit, pid1.Unit)
 	if err != nil {
-		return // the connection has ended; the next one reads every unit
+		return // the connection is lost; all units are read again after the reconnect
 	}
 	u := unitStateOf(props)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if u.missing || (u.isStopped() && h.track.mayHaveEnded() && u.changedUSec == h.track.unit.changedUSec) {
-		h.endLocked()
+		h.deliverLastExitLocked()
 	}
 }
 
-// endLocked delivers the unit's last exit. The caller holds the lock.
-func (h *handle) endLocked() {
+// deliverLastExitLocked delivers the unit's last exit. The caller holds the lock.
+func (h *handle) deliverLastExitLocked() {
 	if r := h.track.end(time.Now()); r != nil {
 		h.deliverExit(*r)
 	}
@@ -183,9 +183,9 @@ func (h *handle) onPropertiesChanged(iface string, props map[string]dbus.Variant
 // caller holds the lock.
 func (h *handle) deliverExit(r exitReport) {
 	if r.exit.OOM.Killed {
-		r.exit.OOM.Limit = h.spec.Memory // a default; the kernel's log may name another limit
+		r.exit.OOM.Limit = h.spec.Memory // assume the copy's own limit, unless the kernel's log shows otherwise
 	}
-	if h.spec.Lease == nil { // else the process is a keeper, whose handle reports the exit
+	if h.spec.Lease == nil { // with a lease the process is a keeper, and keeper.Handle explains the exit
 		r.exit = h.d.oomLog.Explain(r.exit, h.unit, h.spec.Memory, h.inst.Pid)
 	}
 
@@ -240,7 +240,7 @@ func (h *handle) onUnitRemoved() {
 		h.onJobDone("removed") // the start failed before there was a process
 		return
 	}
-	h.endLocked()
+	h.deliverLastExitLocked()
 }
 
 // lastServiceState returns the last known state of the unit's process.

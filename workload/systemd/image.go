@@ -16,12 +16,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// launcherType is the Type= of exactly those units whose first process is a container launcher.
+// launcherType is the systemd Type= of units whose first process is a container launcher. No other unit of the driver has
+// this type.
 const launcherType = "notify"
 
-// launchFile returns the path of the file that a unit's container launcher reads its task from. The file has the
+// launcherTaskFilePath returns the path of the file that a unit's container launcher reads its task from. The file has the
 // environment, secrets included.
-func launchFile(unit string) string { return filepath.Join(secretEnvDir, unit+".launch") }
+func launcherTaskFilePath(unit string) string { return filepath.Join(secretEnvDir, unit+".launch") }
 
 // prepareImage prepares a start or a command for a spec with an image. The unit runs as root and has no sandbox, because
 // the launcher or the keeper mounts the image and drops the privileges.
@@ -40,12 +41,12 @@ func prepareImage(d *Driver, spec workload.Spec, argv []string) (*preparedStart,
 	}
 
 	killMode := "control-group"
-	if plan.OwnPID && !plan.Init { // process 1 stops the others in its own order
+	if plan.OwnPID && !plan.Init { // the container's PID 1 stops its other processes in its own order
 		killMode = "mixed"
 	}
 	return &preparedStart{spec: spec, image: &imageCommand{plan: plan, argv: argv, launcher: d.cfg.Launcher}, props: []property{
 		prop("Slice", copySlice), prop("Type", launcherType), prop("NotifyAccess", "all"), prop("KillMode", killMode),
-		prop("ReadOnlyPaths", d.cfg.Launcher[:1]), // an image can name /proc/self/exe as its interpreter
+		prop("ReadOnlyPaths", d.cfg.Launcher[:1]), // protects the ganglion binary, which an image can reach through /proc/self/exe
 		prop("LimitNOFILESoft", uint64(imageOpenFiles)), prop("LimitNOFILE", uint64(imageOpenFiles)),
 	}}, nil
 }
@@ -72,8 +73,8 @@ func (c *imageCommand) environ(d *Driver, spec workload.Spec) []string {
 // launcher runs as root.
 func launcherEnviron(n int) []string { return []string{"GANGLION_START=" + strconv.Itoa(n)} }
 
-// writeUnitFiles writes the files that a new unit reads, and returns the properties that name them. beside is the
-// running copy whose container the command enters; it is zero for the copy's own unit.
+// writeUnitFiles writes the files that a new unit reads, and returns the properties that name them. For a command that
+// enters a running copy's container, the last argument is that copy's instance; for the copy's own unit it is zero.
 func (p *preparedStart) writeUnitFiles(d *Driver, unit string, n int, beside workload.Instance) ([]property, error) {
 	c := p.image
 	if c == nil {
@@ -87,9 +88,9 @@ func (p *preparedStart) writeUnitFiles(d *Driver, unit string, n int, beside wor
 	}
 	if err == nil {
 		l := container.Launch{Plan: c.plan, Argv: p.spec.RevealAll(c.argv), Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: beside.Pid, StartTime: beside.StartTime}
-		err = l.Write(launchFile(unit))
+		err = l.Write(launcherTaskFilePath(unit))
 	}
-	argv := append(slices.Clone(c.launcher), launchFile(unit))
+	argv := append(slices.Clone(c.launcher), launcherTaskFilePath(unit))
 	return []property{env, prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})})}, err
 }
 
@@ -98,11 +99,12 @@ func (p *preparedStart) launcherError(unit string) error {
 	if p.image == nil {
 		return nil
 	}
-	if err := container.Fault(launchFile(unit)); err != nil {
+	if err := container.Fault(launcherTaskFilePath(unit)); err != nil {
 		return container.Explain(p.spec.ID, err)
 	}
 	return nil
 }
 
-// SetNeighbours sets the names in the hosts files of copies; see container.Host.SetNeighbours.
+// SetNeighbours sets the source of the names that are listed in the /etc/hosts files of copies that run images; see
+// container.Host.SetNeighbours.
 func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }

@@ -17,20 +17,21 @@ type oneShotUnit struct {
 	name    string
 	results chan string   // receives the result of the start job
 	ended   chan struct{} // signalled when the unit may have ended
-	started func()        // called at the end of each job; it must not block
+	started func()        // called when a systemd job of the unit ends; it must not block
 }
 
 func newOneShotUnit(b *bus, name string) *oneShotUnit {
 	return &oneShotUnit{bus: b, name: name, results: make(chan string, 1), ended: make(chan struct{}, 1), started: func() {}}
 }
 
-// run returns the result of the start job and the exit. It reads the exit from the unit, because
-// a reload of PID 1 can swallow signals.
+// run starts the unit, waits for its end, and returns the result of the start job and the exit status. It reads the status
+// from the unit, because D-Bus signals can be lost during a reload of PID 1.
 func (k *oneShotUnit) run(ctx context.Context, props []property) (result string, svc serviceState, err error) {
 	k.bus.watch(k.name, k)
 	defer k.bus.unwatch(k.name)
 
-	// A kept unit cannot run twice, so a request whose answer was lost is repeated.
+	// Repeat a request whose answer was lost. That is safe, because the unit stays loaded after its end, so PID 1 cannot run
+	// it twice.
 	for err = k.bus.submitTransientUnit(ctx, k.name, props); isConnectionLost(err) && ctx.Err() == nil; {
 		err = k.bus.submitTransientUnit(ctx, k.name, props)
 	}

@@ -33,8 +33,8 @@ const keeperGrace = unitStopTime - 5*time.Second
 // and kill the copy as the original user.
 const keeperCaps = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_KILL | 1<<unix.CAP_SYS_NICE
 
-// keeperKillMode is the KillMode= of units whose main process is a keeper. The only other units that may have it are
-// those of launcherType.
+// keeperKillMode is the KillMode= of units whose main process is a keeper. It identifies such a unit, unless the unit is a
+// container launcher's (see launcherType), which may have the same mode.
 const keeperKillMode = "mixed"
 
 // keeperProps returns the copy's properties with a keeper as the main process. PID 1
@@ -62,9 +62,9 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 	return append(kept, changed...)
 }
 
-// startLeased starts a unit whose process is a keeper, and has the keeper start
+// startUnderKeeper starts a unit whose process is a keeper, and has the keeper start
 // the copy. The caller holds the slot's lock.
-func (d *Driver) startLeased(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
+func (d *Driver) startUnderKeeper(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
 	if len(d.cfg.Keeper) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("a singleton needs a keeper: %w", workload.ErrNoHelpers)}
 	}
@@ -90,7 +90,7 @@ func (d *Driver) startLeased(ctx context.Context, s *copySlot, spec workload.Spe
 	if err != nil {
 		return nil, err
 	}
-	orders.Close() // only the keeper has the socket now, so its exit is noticed
+	orders.Close() // close the agent's descriptor, so that connections fail if the keeper exits
 
 	ctx, cancel := context.WithTimeout(ctx, keeperStartTimeout)
 	defer cancel()
@@ -133,7 +133,7 @@ func (d *Driver) followKeeper(h *handle, spec workload.Spec, watch *keeper.Watch
 	k := keeper.NewHandle(keeper.HandleConfig{
 		Spec: spec, Client: d.keeperClient(h.unit), Watch: watch, Process: keeperUnit{h},
 		Began: func(i workload.Instance) { h.keeperInstance.Store(&i) },
-		Explain: func(e workload.Exit, pid int) workload.Exit { // the keeper shares the copy's limit
+		Explain: func(e workload.Exit, pid int) workload.Exit { // the keeper shares the copy's memory limit, so either may be the OOM victim
 			return d.oomLog.Explain(e, h.unit, spec.Memory, pid, h.Instance().Pid)
 		},
 	}, st)

@@ -22,8 +22,8 @@ const (
 	minQuota  = 10 * quotaStep
 )
 
-// quotaOf returns the CPU limit of spec, which must have one, in microseconds per second.
-func quotaOf(spec workload.Spec) uint64 {
+// cpuQuotaUSec returns the CPU limit of spec, which must have one, in microseconds per second.
+func cpuQuotaUSec(spec workload.Spec) uint64 {
 	return max(uint64(math.Round(spec.CPU*1e6/quotaStep))*quotaStep, minQuota)
 }
 
@@ -35,10 +35,10 @@ const quotaFile = "10-cpu.conf"
 // 1 rounds a quota set over the bus down to whole percents, and reads that back at a reload: 0.125 becomes 0.12, and
 // below 0.01 the limit is lost. A drop-in may have hundredths of a percent; an older systemd ignores that second line.
 func quotaDropIn(spec workload.Spec) string {
-	if spec.CPU <= 0 || quotaOf(spec)%percent == 0 {
+	if spec.CPU <= 0 || cpuQuotaUSec(spec)%percent == 0 {
 		return ""
 	}
-	share := float64(quotaOf(spec)) / percent
+	share := float64(cpuQuotaUSec(spec)) / percent
 	return fmt.Sprintf("[Service]\nCPUQuota=%.0f%%\nCPUQuota=%.2f%%\n", math.Ceil(share), share)
 }
 
@@ -57,7 +57,7 @@ func (h *handle) writeCPUQuotaDropIn() {
 	if err != nil {
 		h.d.log.Warn("the CPU limit of a copy changes at the next daemon-reload", "unit", h.unit, "error", err)
 	}
-	if h.hasEnded() { // the unit's files are already removed, so nothing else would remove this one
+	if h.hasEnded() { // the unit was already cleaned up, so nothing else would remove this drop-in
 		_ = os.RemoveAll(dir)
 	}
 }

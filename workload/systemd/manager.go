@@ -99,8 +99,8 @@ func (b *bus) endUnit(ctx context.Context, unit string) error {
 	}
 }
 
-// endUnitUncancelled ends a unit as endUnit does, even if ctx has already ended.
-func (b *bus) endUnitUncancelled(ctx context.Context, unit string) error {
+// endUnitIgnoringCancel ends a unit as endUnit does, even if ctx has already ended.
+func (b *bus) endUnitIgnoringCancel(ctx context.Context, unit string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return b.endUnit(ctx, unit)
@@ -127,7 +127,7 @@ func (l listedUnit) ended() bool { return l.state().exited() || l.state().isStop
 // endWatcher is a watcher that closes done when its unit has stopped.
 type endWatcher struct {
 	done chan struct{}
-	over bool // only the goroutine that reads the bus uses it
+	over bool // the done channel is closed; only the goroutine that reads the bus uses this
 }
 
 func (e *endWatcher) onPropertiesChanged(iface string, props map[string]dbus.Variant) {

@@ -79,7 +79,7 @@ func TestShellFillsInTheSecretsOfACommand(t *testing.T) {
 	argv := append(sh(`printf %s "$0"; ! env | grep _ARG_`), "a'"+workload.SecretMark("db-pw")+"z")
 	start := execStartFor(argv[0], argv, spec)
 	cmd := exec.Command(start.Path, start.Argv[1:]...)
-	cmd.Env = append(secretArguments(spec, argv), "PATH="+workload.PlainPath)
+	cmd.Env = append(secretArgumentEnv(spec, argv), "PATH="+workload.PlainPath)
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "a'"+value+"z" || strings.ContainsAny(start.Argv[2], "$;\x00") {
 		t.Errorf("%q says %q: %v", start.Argv, out, err)
 	}

@@ -29,13 +29,13 @@ const (
 // of the tag of the data directory, so that no agent adopts another's copies, and a random number, so that no two starts
 // share a unit.
 func (d *Driver) unitName(spec workload.Spec) string {
-	version := cleanVersion(spec.Version)
+	version := versionForUnitName(spec.Version)
 	return unitPrefix + spec.ID.App + "-" + strconv.Itoa(spec.ID.N) + "-" + version + "-" + d.tag + nonce() + unitSuffix
 }
 
-// cleanVersion returns the version's first 8 characters, or "0" if they cannot be
+// versionForUnitName returns the version's first 8 characters, or "0" if they cannot be
 // part of a unit's name. Versions are normally hex.
-func cleanVersion(v string) string {
+func versionForUnitName(v string) string {
 	if len(v) > 8 {
 		v = v[:8]
 	}
@@ -80,8 +80,7 @@ func (d *Driver) copyOfUnit(unit string) (id workload.CopyID, ok bool) {
 	return workload.CopyID{}, false
 }
 
-// tagInUnitName returns the tag in the name of a copy's unit, empty if the unit is not a
-// copy's.
+// tagInUnitName returns the data_dir hash (see dataDirTag) in the name of a copy's unit, or "" if the unit is not a copy's.
 func tagInUnitName(unit string) string {
 	i := strings.LastIndexByte(unit, '-') + 1
 	if len(unit) < i+tagLen {

@@ -26,7 +26,7 @@ func (d *Driver) Ended() []workload.End {
 func (d *Driver) Forget(id workload.CopyID) {
 	s, err := d.slot(id)
 	if err != nil {
-		return // closed: the next agent process asks again
+		return // the driver is closed; the next agent process handles the ended unit
 	}
 	if h := s.current.Load(); h == nil || !h.isKeptForExitStatus() {
 		return
@@ -72,19 +72,18 @@ func (h *handle) isKeptForExitStatus() bool {
 	return h.kept
 }
 
-// adoptEndedUnit reads the exit of a run-once copy that ended while no agent ran, and
-// reports whether its unit is kept. If a copy has several units, the last run
-// counts. If the copy is running, no exit counts.
+// adoptEndedUnit reads the exit status of a run-once copy that ended while no agent ran, and reports whether its unit stays
+// loaded. If the copy has several ended units, only the latest is reported. If another of its units is running, none is.
 func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, err error) {
 	id, _ := d.copyOfUnit(u.Name)
-	spec, n := d.specOf(ctx, u, id)
+	spec, n := d.readOrRebuildSpec(ctx, u, id)
 	spec.Once = true
 	h := d.newHandle(u.Name, spec, n)
 	if err := d.readUnit(ctx, h); err != nil {
 		return false, err
 	}
-	if !h.recordKeptExit() {
-		return false, nil // PID 1 is about to forget it
+	if !h.deliverRetainedExitStatus() {
+		return false, nil // PID 1 does not keep this unit's exit status, and is about to unload it
 	}
 
 	s, err := d.slot(id)
@@ -105,8 +104,8 @@ func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, e
 	return true, nil
 }
 
-// recordKeptExit delivers the exit of a unit that ended before it was adopted. It reports whether PID 1 still had that exit.
-func (h *handle) recordKeptExit() bool {
+// deliverRetainedExitStatus delivers the exit of a unit that ended before it was adopted. It reports whether PID 1 still had that exit.
+func (h *handle) deliverRetainedExitStatus() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	svc := h.track.svc
@@ -118,7 +117,7 @@ func (h *handle) recordKeptExit() bool {
 		h.track.exit.At = monotonicToWall(svc.exitUSec)
 	}
 	h.inst = workload.Instance{Spec: h.spec, Start: h.track.startNumber(), Pid: int(svc.lastPID), Since: monotonicToWall(svc.startUSec)}
-	h.endLocked()
+	h.deliverLastExitLocked()
 	return true
 }
 
@@ -134,7 +133,8 @@ func (h *handle) ranAfter(o *handle) bool {
 	return a.Start > b.Start
 }
 
-// recordEndedCopy stores the end of a copy for Driver.Ended, replacing an older end of the same copy.
+// recordEndedCopy stores the exit status of an ended copy for Driver.Ended to return. It replaces an older entry of the same
+// copy.
 func (d *Driver) recordEndedCopy(e workload.End) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -19,12 +19,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// openOutput returns the properties that give a unit the stdout and stderr of the slot's copy, and
-// a function to call after the launch. PID 1 prefers the descriptors of pipes, which are open for
-// reading too. Systemd 252 closes them at the first exit, and opens the paths for each restart.
+// openOutput returns the properties that connect a unit's stdout and stderr to the copy's output, and a function to call
+// after the launch. Pipes are passed both by descriptor and by path. PID 1 prefers the descriptors, which are open for
+// reading too, but systemd 252 closes them at the first exit and opens the paths for each restart.
 func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
 	if c := s.prep.spec.Streams; c != nil {
-		s.piped = true // there is no file to give to the user
+		s.piped = true // there is no log file whose owner chownOutput would have to change
 		return streamProps(*c), func() {}, nil
 	}
 
@@ -33,7 +33,7 @@ func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done fu
 	if err != nil {
 		return nil, nil, err
 	}
-	done = func() { _ = errors.Join(stdout.Close(), stderr.Close()) } // nothing was written
+	done = func() { _ = errors.Join(stdout.Close(), stderr.Close()) } // close errors do not matter, because the agent has written nothing
 	props = []property{prop("StandardOutputFileToAppend", stdout.Name()), prop("StandardErrorFileToAppend", stderr.Name())}
 
 	info, err := stdout.Stat()
@@ -98,12 +98,12 @@ func (c collectorStarter) start(ctx context.Context) error {
 		prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})}),
 		prop("Restart", "on-failure"),
 		prop("CollectMode", "inactive-or-failed"),
-		prop("Before", []string{copySlice}), // so it stops after all copies
+		prop("Before", []string{copySlice}), // units stop in reverse order, so the collector stops after all copies
 		prop("RequiresMountsFor", []string{c.dir}),
 		prop("TimeoutStopUSec", usec(collectorStopTime)),
 		prop("OOMScoreAdjust", int32(-900)),
 		prop("NoNewPrivileges", true),
-		prop("CapabilityBoundingSet", uint64(1<<unix.CAP_DAC_OVERRIDE)), // earlier releases gave the files to copies
+		prop("CapabilityBoundingSet", uint64(1<<unix.CAP_DAC_OVERRIDE)), // log files from earlier releases are owned by the copies' users
 		prop("LogRateLimitIntervalUSec", usec(time.Second)),
 		prop("LogRateLimitBurst", uint32(math.MaxInt32>>4)), // the collector limits each copy by itself
 	}, started)

@@ -67,7 +67,7 @@ func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Task) erro
 		if stringProp(props, "ControlGroup") == "" {
 			continue
 		}
-		if part.Group = groupDir(props); part.Group == "" {
+		if part.Group = serviceCgroupDir(props); part.Group == "" {
 			return errNoCgroupV2
 		}
 		task.Parts = append(task.Parts, part)
@@ -75,8 +75,8 @@ func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Task) erro
 	return nil
 }
 
-// groupDir returns the directory of a service's cgroup v2; empty if it has none.
-func groupDir(service map[string]dbus.Variant) string {
+// serviceCgroupDir returns the directory of a service's cgroup v2; empty if it has none.
+func serviceCgroupDir(service map[string]dbus.Variant) string {
 	group := stringProp(service, "ControlGroup")
 	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
 		if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err == nil && group != "" {
@@ -106,11 +106,11 @@ func (d *Driver) startPauseGuard(ctx context.Context, socket *os.File) (kill fun
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = d.bus.kill(ctx, unit, "all", sigkill) // it has usually ended
+		_ = d.bus.kill(ctx, unit, "all", sigkill) // the guard has usually exited already
 	}, err
 }
 
-// interruptPause ends a pause of the copy, and admits no other before done is called.
+// interruptPause ends any pause of the copy, and blocks new pauses until the returned function is called.
 func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	s, err := d.slot(id)
 	if err != nil {
@@ -119,11 +119,11 @@ func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	return s.gate.Interrupt(why)
 }
 
-// resumeAdopted resumes an adopted unit that stayed paused because the pause's guard process was killed together with
+// resumeIfLeftPaused resumes an adopted unit that stayed paused because the pause's guard process was killed together with
 // the last agent. It does not undo an operator's systemctl freeze.
-func (h *handle) resumeAdopted(service, unit map[string]dbus.Variant) {
-	part := h.processesToPause(groupDir(service), int(serviceStateOf(service).mainPID))
-	byOperator := strings.HasPrefix(stringProp(unit, "FreezerState"), "fr") // freezing or frozen, also by a parent
+func (h *handle) resumeIfLeftPaused(service, unit map[string]dbus.Variant) {
+	part := h.processesToPause(serviceCgroupDir(service), int(serviceStateOf(service).mainPID))
+	byOperator := strings.HasPrefix(stringProp(unit, "FreezerState"), "fr") // matches "freezing" and "frozen", also with the suffix "-by-parent"
 	if part.Group != "" && (part.Keeper.Pid != 0 || !byOperator && pauses.Frozen(part.Group)) {
 		part.Resume()
 	}

@@ -25,7 +25,7 @@ func TestAdoptionEndsAPause(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(groupDir(props), "cgroup.freeze"), []byte("1"), 0); err != nil {
+	if err := os.WriteFile(filepath.Join(serviceCgroupDir(props), "cgroup.freeze"), []byte("1"), 0); err != nil {
 		t.Fatal(err)
 	}
 	d = open(t, dir)

@@ -28,7 +28,7 @@ type dataLocationHistory struct {
 
 type dataLocation struct {
 	DataDir string `json:"data_dir"`
-	Apps    string `json:"apps"` // relative to /var/lib
+	Apps    string `json:"apps"` // parent of the copies' directories, relative to /var/lib
 }
 
 // trackDataLocations records the current location of the copies' directories, and finds their locations from before data_dir was
@@ -53,7 +53,7 @@ func (d *Driver) trackDataLocations() {
 			d.dirs.addEarlierAppsDir(p.Apps)
 		}
 	}
-	if len(d.dirs.earlierTags) > 0 { // data_dir was moved under an agent that recorded no places
+	if len(d.dirs.earlierTags) > 0 { // data_dir was moved, perhaps under a release that wrote no places.json
 		envs, _ := filepath.Glob(filepath.Join(d.dirs.units, unitPrefix+"*.env"))
 		for _, env := range envs {
 			d.dirs.addEarlierAppsDir(appsDirInEnvFile(env))
@@ -77,7 +77,7 @@ func appsDirInEnvFile(envFile string) string {
 	b, _ := os.ReadFile(envFile)
 	for line := range bytes.Lines(b) {
 		dir, ok := strings.CutPrefix(strings.TrimSpace(string(line)), `STATE_DIR="`+varLib+"/")
-		if parts := strings.Split(dir, "/"); ok && len(parts) > 3 { // …/<app>/<n>/state"
+		if parts := strings.Split(dir, "/"); ok && len(parts) > 3 { // the path ends in <app>/<n>/state
 			return strings.Join(parts[:len(parts)-3], "/")
 		}
 	}

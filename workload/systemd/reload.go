@@ -16,7 +16,7 @@ const reloadTimeout = 90 * time.Second
 // reloadState serializes and counts the daemon-reloads on a bus, so that callers can share one.
 type reloadState struct {
 	begun     atomic.Uint64
-	turn      chan struct{} // full during a reload; guards succeeded
+	turn      chan struct{} // a lock that is held during a reload; it also guards the field succeeded
 	succeeded uint64
 }
 

@@ -32,9 +32,9 @@ func capabilities(s workload.Settings) uint64 {
 	return 0
 }
 
-// runtimeDirProps returns the properties that give a copy's unit its runtime directory. PID 1 removes
-// the directory at each exit. RuntimeDirectoryPreserve= would move that of a private user to
-// /run/private, where no other user reaches its sockets.
+// runtimeDirProps returns the properties that give a copy's unit its runtime directory. PID 1 removes the directory at each
+// exit. RuntimeDirectoryPreserve= is not used, because it would move a dynamic user's directory to /run/private, where no
+// other user can reach its sockets.
 func runtimeDirProps(s workload.Settings) []property {
 	if s.RuntimeDir == "" {
 		return nil
@@ -45,7 +45,7 @@ func runtimeDirProps(s workload.Settings) []property {
 // joinRuntimeDirProps returns the properties that let a check write to the runtime directory of its
 // copy. With RuntimeDirectory=, PID 1 would remove the directory at the end of the check.
 func joinRuntimeDirProps(spec workload.Spec) []property {
-	if spec.Settings.RuntimeDir == "" || spec.User != "" { // a user of the host has no sandbox
+	if spec.Settings.RuntimeDir == "" || spec.User != "" { // a unit with a named user has no read-only sandbox, so it can write anyway
 		return nil
 	}
 	return []property{prop("ReadWritePaths", []string{"-" + spec.Settings.RuntimePath()})}

@@ -50,7 +50,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	}
 
 	if spec.Lease != nil {
-		return d.startLeased(ctx, s, spec, n)
+		return d.startUnderKeeper(ctx, s, spec, n)
 	}
 	h, err := d.start(ctx, s, n)
 	if err != nil {
@@ -153,7 +153,7 @@ func (d *Driver) startUnit(ctx context.Context, s *copySlot, unit string, spec w
 
 // abandonStart ends a unit whose start has failed, and stops watching it.
 func (d *Driver) abandonStart(ctx context.Context, s *copySlot, h *handle) {
-	if undo := d.bus.endUnitUncancelled(ctx, h.unit); undo != nil {
+	if undo := d.bus.endUnitIgnoringCancel(ctx, h.unit); undo != nil {
 		s.unknownStarts = append(s.unknownStarts, h.unit)
 		d.log.Warn("outcome of a start is unknown", "unit", h.unit, "error", undo)
 	} else {

@@ -23,7 +23,7 @@ const runtimeUnits = "/run/systemd/system"
 func (b *bus) overrideStopSignalAndTimeout(ctx context.Context, unit string, sig syscall.Signal, grace time.Duration) (restore func(), err error) {
 	dir := filepath.Join(runtimeUnits, unit+".d")
 	path := filepath.Join(dir, "stop.conf")
-	remove := func() { _, _ = os.Remove(path), os.Remove(dir) } // the directory only if it is empty
+	remove := func() { _, _ = os.Remove(path), os.Remove(dir) } // the directory is removed only if it is empty
 	defer func() {
 		if err != nil {
 			remove()

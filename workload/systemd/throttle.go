@@ -61,16 +61,16 @@ func (d *Driver) Throttle(ctx context.Context, id workload.CopyID, t workload.Th
 
 	limits := limitValuesOf(t)
 	if h.spec.CPU > 0 {
-		limits[0] = min(limits[0], quotaOf(h.spec))
+		limits[0] = min(limits[0], cpuQuotaUSec(h.spec))
 	}
 	props := []property{prop(limitProperties[0].property, limits[0]), prop(limitProperties[1].property, limits[1])}
 	if err := d.bus.call(ctx, "SetUnitProperties", []any{h.unit, true, props}); err != nil {
 		return fmt.Errorf("throttle %s: %w", id, err)
 	}
 
-	// After a throttle PID 1 keeps the copy's own limits in drop-ins, but rounds the
-	// CPU limit to whole percents.
-	if quotaDropIn(h.spec) != "" && limits[0] == quotaOf(h.spec) {
+	// When a throttle ends, PID 1 saves the copy's own CPU limit in a drop-in, rounded to whole percents. Remove that
+	// drop-in, so that the exact limit in quotaFile applies.
+	if quotaDropIn(h.spec) != "" && limits[0] == cpuQuotaUSec(h.spec) {
 		_ = os.Remove(filepath.Join(transientUnits, h.unit+".d", "50-"+limitProperties[0].setting+".conf"))
 	}
 	return nil

@@ -19,10 +19,10 @@ type serviceState struct {
 	exitUSec  uint64 // end of the process; 0 while it runs
 	restarts  uint32 // how often PID 1 has restarted this unit
 	oom       bool   // PID 1 ended the unit because the kernel killed one of its processes for memory
-	remains   bool   // PID 1 keeps the unit after it ends; not included in signals
+	remains   bool   // the unit has RemainAfterExit=; D-Bus signals do not carry this field
 }
 
-const cldExited = 1 // the other codes mean a signal
+const cldExited = 1 // CLD_EXITED; the other codes mean that a signal ended the process
 
 // setupFailed reports whether the process ended before its exec.
 func (s serviceState) setupFailed() bool {
@@ -39,7 +39,7 @@ func (s serviceState) programRan() bool {
 type unitState struct {
 	active, sub string
 	changedUSec uint64
-	missing     bool // PID 1 knows no such unit; not included in signals
+	missing     bool // PID 1 knows no such unit; D-Bus signals do not carry this field
 }
 
 // isStopped reports whether the unit has stopped and PID 1 will not restart it. A unit
@@ -68,13 +68,13 @@ type processID struct {
 	startUSec uint64
 }
 
-// exitTracker turns the states that PID 1 reports into the exits of a copy. It does no I/O. PID 1 sends states, not
-// changes, and may skip some: an exit that was never seen is reported as unknown, and a successor is reported only once
-// it runs.
+// exitTracker derives the exits of a copy from the unit states that PID 1 reports. It does no I/O. PID 1 may skip
+// intermediate states, so an exit that was never seen is reported with an unknown status. A restarted process is reported
+// only once it runs.
 type exitTracker struct {
 	firstStart    int  // start number of the unit's first process
 	selfHeals     bool // PID 1 restarts the unit
-	hasRuntimeDir bool // PID 1 removes that directory only after it has announced the unit's end
+	hasRuntimeDir bool // the unit has a runtime directory, which PID 1 removes only after announcing its end
 	svc           serviceState
 	unit          unitState
 	cur           processID
@@ -85,7 +85,7 @@ type exitTracker struct {
 // exitReport is the exit of a unit's process, with the process that PID 1 started in its place, if any.
 type exitReport struct {
 	exit      workload.Exit
-	successor processID // pid 0 if there is none and the unit has ended
+	successor processID // the restarted process; its pid is 0 if the unit has ended instead
 	start     int       // start number of the successor
 }
 
@@ -140,7 +140,7 @@ func (t *exitTracker) observeUnitState(u unitState, now time.Time) *exitReport {
 	}
 
 	switch {
-	case u.exited() && t.selfHeals: // the exit that counts is the last, also if its start was never seen
+	case u.exited() && t.selfHeals: // report the exit of the latest process, even if its start was never seen
 		if last := (processID{t.svc.lastPID, t.svc.startUSec}); last != t.cur {
 			t.cur, t.exit = last, nil
 			t.recordExit(now)
@@ -156,7 +156,7 @@ func (t *exitTracker) observeUnitState(u unitState, now time.Time) *exitReport {
 	return nil
 }
 
-// end records that the unit has ended for good, and returns the last report, once.
+// end records that the unit has ended for good, and returns its last exit. Later calls return nil.
 func (t *exitTracker) end(now time.Time) *exitReport {
 	if t.finished {
 		return nil
@@ -165,8 +165,8 @@ func (t *exitTracker) end(now time.Time) *exitReport {
 	return &exitReport{exit: t.takeExit(now)}
 }
 
-// mayHaveEnded reports whether the unit may have ended. PID 1 reports the same state
-// on the way to a restart, and before it removes the runtime directory.
+// mayHaveEnded reports whether the unit is shown as stopped, but its end still has to be confirmed. PID 1 also shows a unit
+// as stopped on the way to a restart, and before it removes the runtime directory.
 func (t *exitTracker) mayHaveEnded() bool {
 	return (t.selfHeals || t.hasRuntimeDir) && !t.finished && t.cur.pid != 0 && t.unit.isStopped()
 }

@@ -63,13 +63,13 @@ type exitStatusSet struct {
 // preparedStart has the parts of a start that are the same for each start of one Spec.
 type preparedStart struct {
 	spec  workload.Spec
-	path  string // of the program
+	path  string // path of the program to execute
 	dir   string
 	login program.Login
 	props []property
-	unset []string // variables that PID 1 would add
+	unset []string // environment variables to unset, which PID 1 would otherwise add
 
-	arguments []string // see secretArguments
+	arguments []string // environment variables that carry the secrets used in the command's arguments
 
 	image *imageCommand // nil if the copy runs no image
 }
@@ -100,14 +100,14 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 	}
 
 	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
-	if !spec.Once { // a job that loses a process must not count as a success
+	if !spec.Once { // not for a job, which must fail if the OOM killer takes any of its processes
 		p.props = append(p.props, prop("OOMPolicy", "continue"))
 	}
 	p.props = append(p.props, limitProps(spec)...)
 	p.props = append(p.props, runtimeDirProps(spec.Settings)...)
 	p.props = append(p.props, restartProps(spec)...)
-	p.props = append(p.props, retentionProps(spec.Once)...)
-	if spec.MayEnd { // Restart= then applies only to failures
+	p.props = append(p.props, unitRetentionProps(spec.Once)...)
+	if spec.MayEnd { // with RemainAfterExit=, PID 1 restarts the unit only after a failure
 		p.props = append(p.props, prop("RemainAfterExit", true))
 	}
 	return p, nil
@@ -144,11 +144,11 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
-	p.unset, p.arguments = variablesToUnset(env, manager), secretArguments(spec, argv)
+	p.unset, p.arguments = variablesToUnset(env, manager), secretArgumentEnv(spec, argv)
 
 	p.props = append([]property{
 		prop("Slice", copySlice),
-		prop("Type", "exec"), // the start has succeeded when the exec has
+		prop("Type", "exec"), // the start job succeeds only once the program's exec has succeeded
 		prop("ExecStart", []execStart{execStartFor(path, argv, spec)}),
 		prop("WorkingDirectory", p.dir),
 		prop("StateDirectory", []string{d.dirs.stateDirectoryName(spec.ID)}),
@@ -203,7 +203,7 @@ func userProps(spec workload.Spec) []property {
 // cgroup controllers.
 func limitProps(spec workload.Spec) (props []property) {
 	if spec.CPU > 0 {
-		props = append(props, prop("CPUQuotaPerSecUSec", quotaOf(spec)))
+		props = append(props, prop("CPUQuotaPerSecUSec", cpuQuotaUSec(spec)))
 	}
 	if spec.Memory > 0 {
 		props = append(props, prop("MemoryMax", uint64(spec.Memory)), prop("MemorySwapMax", uint64(0)))
@@ -215,7 +215,7 @@ func restartProps(spec workload.Spec) []property {
 	if !spec.SelfHeal {
 		return []property{prop("Restart", restartNo)}
 	}
-	var setup exitStatusSet // a failed setup would fail again
+	var setup exitStatusSet // no restart after these statuses, because a failed setup would fail again
 	for s := int32(firstSetupStatus); s <= lastSetupStatus; s++ {
 		setup.Statuses = append(setup.Statuses, s)
 	}
@@ -228,10 +228,10 @@ func restartProps(spec workload.Spec) []property {
 	}
 }
 
-// retentionProps returns the properties that decide how long an ended unit stays loaded.
+// unitRetentionProps returns the properties that decide how long an ended unit stays loaded.
 // Normally PID 1 unloads it at once. The unit of a run-once copy or a check stays
 // until the agent has read its exit.
-func retentionProps(keep bool) []property {
+func unitRetentionProps(keep bool) []property {
 	if keep {
 		return []property{prop("CollectMode", "inactive"), prop("RemainAfterExit", true)}
 	}

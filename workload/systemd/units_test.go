@@ -50,7 +50,7 @@ func TestUnitNames(t *testing.T) {
 
 func TestVersionsThatAreNoHex(t *testing.T) {
 	for v, want := range map[string]string{"": "0", "0123456789": "01234567", "a/b": "0", "A": "0", "-x": "0", "v1": "v1"} {
-		if got := cleanVersion(v); got != want {
+		if got := versionForUnitName(v); got != want {
 			t.Errorf("%q in a unit's name: %q, want %q", v, got, want)
 		}
 	}

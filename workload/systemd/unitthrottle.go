@@ -26,9 +26,10 @@ import (
 // Throttle restores the values in the unit's files. A repeated call corrects
 // changes that others have made meanwhile.
 //
-// was is the previous result for the unit in this boot. The new state is returned even with an error. ThrottleUnit calls
-// note with the new state before it changes the unit, and note must store it durably; if note fails, nothing changes. If
-// the unit is not running or its cgroup lacks the controller, ThrottleUnit fails and leaves the unit unchanged.
+// The UnitHold argument is the result of the previous call for this unit in this boot. The new state is returned even with
+// an error. Before ThrottleUnit changes the unit, it passes the new state to the note function, which must store it durably;
+// if that fails, nothing changes. If the unit is not running or its cgroup lacks the controller, ThrottleUnit fails and
+// leaves the unit unchanged.
 func ThrottleUnit(ctx context.Context, unit string, t workload.Throttle, was UnitHold, note func(UnitHold) error) (UnitHold, error) {
 	h := unitThrottler{unit: unit, dir: controlUnits, transient: transientUnits, hold: maps.Clone(was), saveHold: note, canThrottle: CanThrottle, kernelEnforces: kernelEnforces}
 	if h.hold == nil {
@@ -38,7 +39,7 @@ func ThrottleUnit(ctx context.Context, unit string, t workload.Throttle, was Uni
 	if t == (workload.Throttle{}) {
 		verb = "end the throttle of"
 	}
-	err := withUnit(ctx, verb, unit, func(p unitConn) error {
+	err := withPID1Connection(ctx, verb, unit, func(p unitConn) error {
 		h.manager = p
 		return h.apply(ctx, t)
 	})
@@ -175,7 +176,7 @@ func (h *unitThrottler) restore(ctx context.Context, toRestore []limitProperty) 
 			if err := os.Remove(was.File); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
-			_ = os.Remove(filepath.Dir(was.File)) // which fails, as it should, if others have something there
+			_ = os.Remove(filepath.Dir(was.File)) // fails, as it should, if the directory has other drop-ins
 		}
 	}
 	if err := h.manager.reload(ctx); err != nil {
@@ -236,7 +237,7 @@ func (h *unitThrottler) sendLimits(ctx context.Context, group string, current [l
 		return errors.Join(err, h.restore(ctx, fresh))
 	}
 
-	// After a success, the drop-ins cannot hold any value that was sent earlier.
+	// After a success the drop-ins hold only the new limits, so forget the values that were sent earlier.
 	for _, i := range sent {
 		if now := next[limitProperties[i].setting]; err == nil {
 			now.Told = []uint64{limits[i]}

@@ -353,7 +353,7 @@ func (u *throttledUnit) throttle(most workload.Throttle) {
 	h.kernelEnforces = func(group string, b limitProperty, most uint64) bool {
 		return !u.able || b != limitProperties[0] || kernelEnforces(group, b, most)
 	}
-	err := withUnit(ctxFor(u.t), "throttle", throttledName, func(p unitConn) error {
+	err := withPID1Connection(ctxFor(u.t), "throttle", throttledName, func(p unitConn) error {
 		h.manager = p
 		return h.apply(ctxFor(u.t), most)
 	})
