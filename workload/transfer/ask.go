@@ -49,7 +49,7 @@ func postQueries[T any](ctx context.Context, cfg *Config, endpoint string, queri
 	}
 	req.Header.Set("Content-Type", "application/octet-stream")
 
-	resp, err := cfg.Client.Do(req) //nolint:bodyclose // answer.close does it
+	resp, err := cfg.Client.Do(req) //nolint:bodyclose // response.close does it
 	if err != nil {
 		err = a.cancelCause(err)
 		a.close()

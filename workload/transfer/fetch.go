@@ -26,7 +26,7 @@ func (p *receivePass) fetchChangedEntries(ctx context.Context) error {
 			case e.Attr.Kind == kindDir:
 				err = p.dest.makeDir(string(e.path))
 			case e.Attr.Kind == kindLink:
-				err = p.makeLink(e)
+				err = p.makeSymlink(e)
 			case e.Primary == nil:
 				files = append(files, e)
 			}
@@ -38,8 +38,8 @@ func (p *receivePass) fetchChangedEntries(ctx context.Context) error {
 	})
 }
 
-// makeLink creates or updates a symbolic link, and records it in the index. The link is never followed.
-func (p *receivePass) makeLink(e *indexItem) error {
+// makeSymlink creates or updates a symbolic link, and records it in the index. The link is never followed.
+func (p *receivePass) makeSymlink(e *indexItem) error {
 	name := string(e.path)
 	if now, err := p.dest.root.Readlink(name); err != nil || now != string(e.Target) {
 		if err := p.dest.root.Remove(name); err != nil && !isMissing(err) {
@@ -64,7 +64,7 @@ func (p *receivePass) fetchFiles(ctx context.Context, files []*indexItem) (err e
 		return nil
 	}
 
-	// The index must call the content unknown before any file changes, in case the pass is interrupted.
+	// Mark the files' content as unknown in the index before any of them changes, in case the pass is interrupted.
 	for _, e := range files {
 		e.Have = changeStamp{}
 	}
@@ -108,7 +108,7 @@ func (p *receivePass) fetchFiles(ctx context.Context, files []*indexItem) (err e
 type incomingFile struct {
 	*indexItem
 	file          *os.File
-	size          int64 // of the local file when it was opened
+	size          int64 // size of the local file when it was opened
 	requestedUpTo int64 // offset up to which the other host has been asked
 	countedBytes  int64 // bytes of the file that already count as progress
 	sourceAttr    *attr
@@ -162,11 +162,12 @@ func (p *receivePass) requestRanges(ctx context.Context, wants []rangeRequest, f
 	return a.expectEOF()
 }
 
-// nextRequest builds the request for the next part of a file: one range of zeros, and the checksums of the blocks after it.
+// nextRequest builds the request for the next part of a file. The request describes the local content: the length of a
+// leading hole, and the checksums of the blocks after it.
 func (file *incomingFile) nextRequest(buf []byte) (rangeRequest, error) {
 	w := rangeRequest{Path: file.path, Off: file.requestedUpTo}
 	if file.requestedUpTo < file.size {
-		data, _ := nextData(file.file, file.requestedUpTo, file.size)
+		data, _ := nextDataExtent(file.file, file.requestedUpTo, file.size)
 		data = min(data-data%blockSize, file.size-file.size%blockSize)
 		w.Zeros = max(data-file.requestedUpTo, 0)
 	}
@@ -177,7 +178,7 @@ func (file *incomingFile) nextRequest(buf []byte) (rangeRequest, error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return w, err
 		}
-		sum := sumOf(buf[:n])
+		sum := blockChecksum(buf[:n])
 		w.Sums = append(w.Sums, sum[:]...)
 	}
 	file.requestedUpTo, w.Rest = pos, pos >= file.size

@@ -10,9 +10,9 @@ import (
 	"syscall"
 )
 
-// finishTree makes the hard links and sets the modes and times of directories. It goes from the deepest path upwards,
+// applyLinksAndDirMetadata makes the hard links and sets the modes and times of directories. It goes from the deepest path upwards,
 // because making an entry in a directory changes that directory's time.
-func (p *receivePass) finishTree(ctx context.Context) error {
+func (p *receivePass) applyLinksAndDirMetadata(ctx context.Context) error {
 	return p.index.eachBatch(bChanged, true, func(list []indexItem) error {
 		for _, e := range list {
 			var err error

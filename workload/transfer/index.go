@@ -19,11 +19,12 @@ import (
 // indexRecord is the entry of one path in the index of a Receiver.
 type indexRecord struct {
 	Pass uint64 `cbor:"1,keyasint"` // number of the last pass that listed the path
-	Attr attr   `cbor:"2,keyasint"` // metadata in that listing
-	// Have is the stamp of the local content, or zero if that is unknown. It is stored as zero before the content changes.
+	Attr attr   `cbor:"2,keyasint"` // the source's metadata for the path, as last listed
+	// Have is the change stamp (size, times, inode) of the source file whose content the local file has, or zero if that is
+	// unknown. It is reset to zero before the local content changes.
 	Have changeStamp `cbor:"3,keyasint,omitzero"`
-	// Fresh means that the local file may be hard-linked to a file that is separate
-	// at the source.
+	// Fresh means that the path has a new inode at the source. If the local file has other hard links, it must be replaced
+	// and not written in place.
 	Fresh   bool    `cbor:"4,keyasint,omitempty"`
 	Primary []byte  `cbor:"5,keyasint,omitempty"` // the path that this one is a hard link to
 	Target  []byte  `cbor:"6,keyasint,omitempty"`

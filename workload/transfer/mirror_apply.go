@@ -14,21 +14,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errBroken means that the holder's tree and its journals no longer form a complete state.
+// errBroken means that the mirror's files and its journals no longer add up to a complete snapshot.
 var errBroken = errors.New("the mirror is damaged")
 
-// opApplier applies ops to the holder's tree.
+// opApplier applies the operations of a mirror update to the files on the mirror's host.
 //
-// When a journal is replayed after an interruption, the tree may already show later ops, so a path may have any type. Each
-// op of the early phase therefore forces its path and that path's parents to the types that it needs, and follows no
-// symbolic link. The later ops then repeat their work.
+// When a journal is replayed after an interruption, the tree may already show the effect of later ops, so a path may have
+// any file type. Each content op (see applyContentOp) therefore forces its path and that path's parents to the types that it
+// needs, and follows no symbolic link. The later ops then repeat their work.
 type opApplier struct {
 	top    destinationTree
-	strict bool // first application of the journal: a file that is not Fresh must exist
+	strict bool // the journal is not a replay, so each file that is updated in place must exist
 
 	dirPath string
 	dir     destinationTree // the directory of the last op
-	file    *os.File        // the open file
+	file    *os.File        // file that opFile has opened for the data ops that follow
 	name    string
 }
 
@@ -190,7 +190,7 @@ func (a *opApplier) applyLinkOrDirMeta(o op) error {
 	case opDirMeta:
 		defer a.closeDir()
 		if err := a.enterDir(name, false); isMissing(err) {
-			return nil // a later pass has removed it
+			return nil // a later pass of the same round has removed the directory
 		} else if err != nil {
 			return err
 		}

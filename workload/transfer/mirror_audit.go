@@ -14,7 +14,7 @@ import (
 	"syscall"
 )
 
-// DamageError means that an entry of the holder's tree differs from what the mirror's rounds have written.
+// DamageError means that an audit has found a file of the mirror that differs from what the mirror's updates have written.
 type DamageError struct{ Path, Why string }
 
 func (e *DamageError) Error() string { return fmt.Sprintf("%q %s", e.Path, e.Why) }
@@ -22,12 +22,13 @@ func (e *DamageError) Error() string { return fmt.Sprintf("%q %s", e.Path, e.Why
 // ErrBusy means that an audit or Surrender has to wait, because a reader keeps the tree unchanged (see Mirror.Rest).
 var ErrBusy = errors.New("the mirror is being read")
 
-// maxAuditOps bounds the ops in the home's response to one audit request. Each op stands for at least auditEntryCost bytes.
+// maxAuditOps limits the messages in the source host's response to one audit request. Each message stands for at least
+// auditEntryCost bytes of the audited part.
 const maxAuditOps = 4 * auditSize / auditEntryCost
 
-// Audit reads a part of the tree from a cursor on, and compares it with the home's ledger. It returns the
-// cursor of the next part, which has no path after the last one. After a *DamageError, the next round
-// compares all files and repairs the tree. Audit ignores modes, owners and attributes.
+// Audit verifies one part of the mirror's files, starting at a cursor, against the checksums that the source host has
+// recorded. It returns the cursor of the next part; its Path is empty after the last part. After a *DamageError, the next
+// round compares all files and repairs the tree. Audit ignores modes, owners and attributes.
 func (m *Mirror) Audit(ctx context.Context, cfg RoundConfig, from AuditCursor) (next AuditCursor, err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
@@ -65,8 +66,8 @@ func (m *Mirror) Audit(ctx context.Context, cfg RoundConfig, from AuditCursor) (
 
 var errNoAudit = errors.New("the home is of an earlier release, which knows no audit")
 
-// fetchExpectedEntries fetches one part of the home's ledger for an audit. The first and last op are an opHello: the first carries
-// the checksum key, and the last carries the next cursor.
+// fetchExpectedEntries fetches from the source host the entries and checksums that one part of the mirror should have. The
+// first and the last op are of kind opHello: the first carries the checksum key, and the last carries the next cursor.
 func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg RoundConfig, state *savedState, from AuditCursor) (ops []op, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, m.cfg.Stall, errStalled)
 	defer cancel()
@@ -86,7 +87,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg RoundConfig, stat
 		switch {
 		case o.Kind == opFail:
 			return o.Fail.err()
-		case o.Kind != opHello && len(ops) == 0: // an older home has begun a round instead
+		case o.Kind != opHello && len(ops) == 0: // a source host of an older release has begun a mirror update instead
 			return errNoAudit
 		case len(ops) == maxAuditOps:
 			return errMalformed
@@ -100,7 +101,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg RoundConfig, stat
 	return ops, err
 }
 
-// treeAuditor compares entries of the holder's tree with what the home expects.
+// treeAuditor compares the mirror's files with the entries that the source host expects there.
 type treeAuditor struct {
 	root   *os.Root
 	hasher *blockHasher
@@ -120,7 +121,7 @@ func (a treeAuditor) compareAll(ctx context.Context, ops []op) error {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, fs.ErrPermission): // an agent that is not root cannot read each file that it writes
+		case errors.Is(err, fs.ErrPermission): // not damage: an unprivileged agent cannot read every file that it has written
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 			return &DamageError{string(entry.Path), "is missing"}
 		case err != nil:
@@ -139,7 +140,7 @@ func (a treeAuditor) matchesEntry(ctx context.Context, name string, want *expect
 		return false, err
 	case want.Kind == kindLink && info.Mode().Type() == fs.ModeSymlink:
 		target, err := a.root.Readlink(name)
-		return bytes.Equal(want.Meta, metaSum(a.hasher.key, attr{UID: want.UID, GID: want.GID}, nil, []byte(target))), err
+		return bytes.Equal(want.Meta, metadataChecksum(a.hasher.key, attr{UID: want.UID, GID: want.GID}, nil, []byte(target))), err
 	case want.Kind == kindDir && info.IsDir(), want.Kind == kindFile && info.Mode().IsRegular():
 	default:
 		return want.Kind == kindOther, nil // an additional hard link has no checksums of its own
@@ -152,7 +153,7 @@ func (a treeAuditor) matchesEntry(ctx context.Context, name string, want *expect
 	defer f.Close()
 	if info.IsDir() {
 		var entries int64
-		err := eachName(f, func(string) error { entries++; return nil })
+		err := eachNameInDir(f, func(string) error { entries++; return nil })
 		return entries == want.Entries, err
 	}
 	if want.Size >= 0 && want.Size != info.Size() {
@@ -161,7 +162,8 @@ func (a treeAuditor) matchesEntry(ctx context.Context, name string, want *expect
 	return a.sameContent(ctx, f, info.Size(), want, sums)
 }
 
-// sameContent compares the chunks of a file that want covers. A chunk without sums is all zeros.
+// sameContent reports whether the chunks from want.From up to want.To of a file have the expected checksums. A chunk without
+// an entry in sums must be all zeros.
 func (a treeAuditor) sameContent(ctx context.Context, f *os.File, size int64, want *expectedEntry, sums map[int64][]byte) (bool, error) {
 	for chunk := nextDataChunk(f, max(want.From, 0), size); chunk < want.To; chunk = nextDataChunk(f, chunk+1, size) {
 		got, err := a.hasher.hashChunk(ctx, f, chunk, size)

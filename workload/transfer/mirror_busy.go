@@ -9,19 +9,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// compareTimes records, by inode number, how long busy files took to compare while they were in the page cache and had few
-// changes.
+// compareTimes maps the inode of a large file that is being written to the time that comparing it took. It predicts the cost
+// during a pause, so it has only files that were in the page cache and had few changes.
 type compareTimes map[uint64]time.Duration
 
 const maxCompareTimes = 4096
 
-// isBusyFile reports whether a large file is being written, so that the last pass has to compare it in any case.
+// isBusyFile reports whether a file is large and is being written, so that the final pass, with the writers paused, has to
+// compare it in any case.
 func (s *scanPass) isBusyFile(p scanEntry, a attr) bool {
 	return a.Size >= cloneSize && a.Links == 1 && p.old.Kind == kindFile && p.old.Shared == 0 && s.tree.changedRecently(a, fileClock())
 }
 
-// tryPostponeBusyFile decides whether a live pass leaves a busy file to the last pass, and accounts for the cost if so. Reading the
-// file now would only send its changes early, fill the page cache, and measure the time.
+// tryPostponeBusyFile reports whether a pass with running writers can leave a large, changing file to the final, paused
+// pass. If so, it adds the file to the predicted cost of the pause. Reading the file now would serve only to send its
+// changes early, fill the page cache, and measure the time.
 func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
 	if free, _, err := freeSpace(f); err != nil || free < a.Size/2 {
 		return false
@@ -37,7 +39,7 @@ func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
 		took, ok = s.lastCompareTimes[a.Ino]
 		ok = ok && s.postponedTime+took <= s.capture.MaxPause/2
 	}
-	if !ok || !isMostlyCached(f, a.Size) || !s.isMostlyEqual(f, id, a.Size) {
+	if !ok || !isMostlyCached(f, a.Size) || !s.mostlyMatchesMirror(f, id, a.Size) {
 		return false
 	}
 	s.postponedTime += took
@@ -67,15 +69,15 @@ func isMostlyCached(f *os.File, size int64) bool {
 	return missing <= samples/32
 }
 
-// isMostlyEqual samples f and reports whether the holder's file with this ID already has nearly all of its blocks. The check
-// keeps the blocks of a bulk load from being spooled during the pause.
-func (s *scanPass) isMostlyEqual(f *os.File, id uint64, size int64) bool {
+// mostlyMatchesMirror samples f and reports whether the mirror's file with the given ledger ID already has nearly all of its
+// blocks. The check keeps the many new blocks of a bulk load from being spooled while the writers are paused.
+func (s *scanPass) mostlyMatchesMirror(f *os.File, id uint64, size int64) bool {
 	blocks := size / blockSize
 	samples, differing := min(max(blocks/32, 1), 64), int64(0)
 	for i := range samples {
 		block := (2*i + 1) * blocks / (2 * samples)
 		_, sum, err := s.hasher.hashBlock(0, f, block*blockSize, size)
-		if err != nil || sum != sumAt(s.ledger.get(bHeld, sumsKey(id, block/chunkBlocks)), block%chunkBlocks) {
+		if err != nil || sum != sumAt(s.ledger.get(bHeld, chunkChecksumsKey(id, block/chunkBlocks)), block%chunkBlocks) {
 			differing++
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// auditSize bounds the bytes that a holder reads for one part of an audit. No round runs meanwhile.
+	// auditSize limits the bytes that the mirror's host reads for one part of an audit. The mirror is not updated meanwhile.
 	auditSize = 128 << 20
 	// auditEntryCost is how many bytes each entry counts towards auditSize, in addition to its content.
 	auditEntryCost = 32 << 10
@@ -20,16 +20,17 @@ const (
 // beginning.
 type AuditCursor struct {
 	Path  []byte `cbor:"1,keyasint,omitempty"`
-	Chunk int64  `cbor:"2,keyasint,omitempty"` // of a file
+	Chunk int64  `cbor:"2,keyasint,omitempty"` // number of the chunk at which to continue, if Path is a file
 }
 
-// expectedEntry is the part of a ledger entry that a holder can compare with its own tree in an audit.
+// expectedEntry describes a file, directory or symlink that a mirror should have. The source host sends it during an audit.
 type expectedEntry struct {
 	Kind    entryKind `cbor:"1,keyasint"`
-	Entries int64     `cbor:"2,keyasint,omitempty"` // of a directory
+	Entries int64     `cbor:"2,keyasint,omitempty"` // number of entries, for a directory
 	// Size is the size of a file, or -1 if the file was changing when it was read.
 	Size int64 `cbor:"3,keyasint,omitempty"`
-	// From and To are the range of chunks, excluding To, for which the following opSums are complete.
+	// From and To are the range of the file's chunks that is audited, excluding To. The opSums messages that follow have all
+	// checksums of that range.
 	From int64 `cbor:"4,keyasint,omitempty"`
 	To   int64 `cbor:"5,keyasint,omitempty"`
 	// Meta is the checksum of a symbolic link's target and owner, which is given by UID and GID.
@@ -38,16 +39,18 @@ type expectedEntry struct {
 	GID  uint64 `cbor:"8,keyasint,omitempty"`
 }
 
-// auditPageSender sends the entries of the ledger from a cursor on. It reads no file of the home.
+// auditPageSender answers one audit request with entries of the ledger, the source host's index of the mirror, starting at a
+// cursor. It reads none of the app's files.
 type auditPageSender struct {
 	*round
 	bytesLeft int64
-	next      AuditCursor // set with errPartFull
+	next      AuditCursor // where the next audit request continues; set when errPartFull is returned
 }
 
 var errPartFull = errors.New("the part is full")
 
-// serveAudit sends the key of the sums, one part of the ledger, and the cursor of the next part.
+// serveAudit answers an audit request. It sends the checksum key, the expected entries of one part of the mirror, and the
+// cursor of the next part.
 func (r *round) serveAudit(ctx context.Context) {
 	part := &auditPageSender{round: r, bytesLeft: r.auditSize}
 	last := op{Kind: opHello, Hello: &helloMessage{Audit: &part.next}}
@@ -55,15 +58,15 @@ func (r *round) serveAudit(ctx context.Context) {
 		last = op{Kind: opFail, Fail: toWireError(err)}
 	}
 	if r.wire.send(last) == nil {
-		_ = r.wire.send(op{Kind: opEnd}) // if this fails, the holder sees an incomplete stream
+		_ = r.wire.send(op{Kind: opEnd}) // if this fails, the mirror's host sees an incomplete stream
 	}
 }
 
 func (p *auditPageSender) run(ctx context.Context) error {
-	if !p.ledger.knowsToken(p.hello.Token) {
+	if !p.ledger.knowsMirrorState(p.hello.Token) {
 		return errUnknownToken
 	}
-	if err := p.ledger.syncToHolderState(ctx, p.hello.Token, func() {}); err != nil {
+	if err := p.ledger.syncToMirrorState(ctx, p.hello.Token, func() {}); err != nil {
 		return err
 	}
 	if err := p.wire.send(op{Kind: opHello, Hello: &helloMessage{Key: p.ledger.get(bRound, kKey)}}); err != nil {
@@ -77,7 +80,8 @@ func (p *auditPageSender) run(ctx context.Context) error {
 	return p.visit(".", p.ledger.lookup("."), resume, 0)
 }
 
-// visit sends an entry and all below it. If resume has names, it begins at that path below the entry.
+// visit sends a ledger entry and all entries below it. If resume is not empty, it holds the elements of the relative path at
+// which to continue.
 func (p *auditPageSender) visit(name string, e ledgerRecord, resume []string, fromChunk int64) error {
 	if len(resume) == 0 {
 		if err := p.sendEntry(name, e, fromChunk); err != nil {
@@ -120,7 +124,7 @@ func (p *auditPageSender) sendEntry(name string, e ledgerRecord, fromChunk int64
 		if want.Size, want.From = e.Have.Size, fromChunk; e.Have == (changeStamp{}) {
 			want.Size = -1
 		}
-		sums, want.To = p.sumsOf(e.ID, fromChunk)
+		sums, want.To = p.checksumOpsOfFile(e.ID, fromChunk)
 	}
 
 	for _, o := range append([]op{{Kind: opExpected, Path: []byte(name), Entry: want}}, sums...) {
@@ -135,11 +139,11 @@ func (p *auditPageSender) sendEntry(name string, e ledgerRecord, fromChunk int64
 	return p.ledger.err
 }
 
-// sumsOf returns opSums for a file's chunks, starting at from: at least one, and as many as fit into this part. It also
-// returns the chunk that follows them.
-func (p *auditPageSender) sumsOf(file uint64, from int64) (list []op, next int64) {
+// checksumOpsOfFile returns opSums messages for a file's chunks, starting at the given chunk: at least one, and as many as fit into
+// this part of the audit. It also returns the number of the next chunk to send.
+func (p *auditPageSender) checksumOpsOfFile(file uint64, from int64) (list []op, next int64) {
 	for {
-		chunk, sums := p.ledger.nextSums(file, from)
+		chunk, sums := p.ledger.nextChunkWithChecksums(file, from)
 		if chunk == noChunk || p.bytesLeft <= 0 && len(list) > 0 {
 			return list, chunk
 		}

@@ -19,19 +19,20 @@ const (
 	maxClones = 256
 )
 
-// sourceFile is an open file at the home, or its clone, that is compared with the holder's version.
+// sourceFile is an open file on the source host, or its copy-on-write clone, that is being compared with the mirror's
+// version.
 type sourceFile struct {
 	*os.File
 	path    string
 	id      uint64
 	size    int64
-	fresh   bool // the holder's file must be created anew
-	opened  bool // opFile was emitted
+	fresh   bool // the mirror's file must be created anew, not updated in place
+	opened  bool // the opFile message for this file was already emitted
 	closeOp op
 }
 
-// visitFile brings the holder's version of a regular file up to date. It returns the ID of the holder's file, or 0 if the
-// file is left to the last pass.
+// visitFile emits the ops that bring the mirror's version of a regular file up to date. It returns the ledger ID of the
+// mirror's file, or 0 if the file is left to the last pass.
 func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	defer func(done int64) { s.bytes += a.Used; s.advanceProgress(done + a.Used) }(s.bytes)
 	if p.old.isCurrent(a) {
@@ -58,7 +59,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 
 	src := sourceFile{File: f, path: p.path, id: p.old.ID, size: before.Size, fresh: !s.claimForInPlaceWrite(p.old)}
 	if src.fresh {
-		if err := s.removeAtHolder(&p); err != nil {
+		if err := s.removeFromMirror(&p); err != nil {
 			return 0, err
 		}
 		src.id = s.ledger.nextSequence(bHeld)
@@ -100,7 +101,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 		s.watch.revisit(p.path)
 	}
 	e.ID = src.id
-	s.ledger.setInode(p, e, before.Ino)
+	s.ledger.setEntryAndIndexInode(p, e, before.Ino)
 	return src.id, nil
 }
 
@@ -113,8 +114,8 @@ func (s *scanPass) emitAll(list ...op) error {
 	return nil
 }
 
-// statForRead returns the attributes of a file that is about to be read, and reports whether each later write will change
-// its stamp.
+// statForRead returns the attributes of a file that is about to be read. trusted reports whether every later write is sure
+// to change the file's size or timestamps.
 //
 // A write to mapped memory changes the times only if its page is clean, so dirty pages are written out first. That step is
 // skipped during a pause, and for a file that has just changed: the next pass reads those files again. FICLONE waits for
@@ -132,7 +133,7 @@ func (s *scanPass) statForRead(f *os.File) (a attr, trusted bool, err error) {
 	switch {
 	case err != nil:
 	case a.Kind != kindFile:
-		err = unix.ENOENT // it was replaced
+		err = unix.ENOENT // another type of file has replaced the regular file
 	case a.Size > maxSize:
 		err = unix.EFBIG
 	}
@@ -149,8 +150,8 @@ func flushDirtyPages(fd int) bool {
 	return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
 }
 
-// claimForInPlaceWrite reports whether the holder's entry is a file that may be written in place. If several listed paths share an
-// inode on the holder, only the first caller gets that inode.
+// claimForInPlaceWrite reports whether the mirror's entry e is a file that may be updated in place. If several paths are
+// hard links to one inode in the mirror, only the first call for that inode returns true.
 func (s *scanPass) claimForInPlaceWrite(e ledgerRecord) bool {
 	if e.Kind != kindFile || e.Shared == 0 {
 		return e.Kind == kindFile
@@ -162,8 +163,8 @@ func (s *scanPass) claimForInPlaceWrite(e ledgerRecord) bool {
 	return true
 }
 
-// compareFile emits the blocks of a file that differ from the holder's. It also emits the file's metadata, if a block
-// differs or force is set.
+// compareFile emits the blocks of a file that differ from the mirror's version. It also emits the file's metadata, if a
+// block differs or force is set.
 func (s *scanPass) compareFile(src *sourceFile, force bool) error {
 	if force || src.fresh {
 		if err := s.emitFileOps(src); err != nil {
@@ -172,7 +173,7 @@ func (s *scanPass) compareFile(src *sourceFile, force bool) error {
 	}
 
 	for chunk := int64(0); ; chunk++ {
-		stored, old := s.ledger.nextSums(src.id, chunk)
+		stored, old := s.ledger.nextChunkWithChecksums(src.id, chunk)
 		if chunk = min(stored, nextDataChunk(src.File, chunk, src.size)); chunk == noChunk {
 			break
 		}
@@ -201,8 +202,8 @@ func (s *scanPass) emitFileOps(src *sourceFile, list ...op) error {
 	return s.emitAll(list...)
 }
 
-// compareChunk finds the differing blocks on several cores. It reads those again to emit them, and
-// records the sums of exactly the bytes that it emits.
+// compareChunk emits the blocks of one chunk whose checksums differ from old. It finds them on several cores, reads them
+// again to emit them, and records the checksums of exactly the bytes that it emits.
 func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err error) {
 	n := blocksInChunk(chunk, src.size)
 	sums, known := make([]byte, n*sumSize), old != nil && n > runBlocks
@@ -236,7 +237,7 @@ func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err e
 		}
 	}
 
-	s.ledger.setSums(src.id, chunk, sums)
+	s.ledger.setChunkChecksums(src.id, chunk, sums)
 	s.advanceProgress(s.bytes + min((chunk+1)*chunkSize, src.size))
 	return s.checkProgress()
 }
@@ -246,7 +247,7 @@ func (s *scanPass) tryClone(src sourceFile) bool {
 	if len(s.clones) == maxClones {
 		return false
 	}
-	f, err := createUnlinked(s.cfg.Work)
+	f, err := createUnlinkedTempFile(s.cfg.Work)
 	if err != nil {
 		return false
 	}
@@ -268,8 +269,8 @@ func (s *scanPass) compareClones() error {
 	return nil
 }
 
-// createUnlinked creates a temporary file in dir and removes its name.
-func createUnlinked(dir string) (*os.File, error) {
+// createUnlinkedTempFile creates a temporary file in dir and removes its name.
+func createUnlinkedTempFile(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, "scratch")
 	if err != nil {
 		return nil, err
@@ -283,12 +284,12 @@ func createUnlinked(dir string) (*os.File, error) {
 
 // supportsClone reports whether the file system of dir supports FICLONE.
 func supportsClone(dir string) bool {
-	a, err := createUnlinked(dir)
+	a, err := createUnlinkedTempFile(dir)
 	if err != nil {
 		return false
 	}
 	defer a.Close()
-	b, err := createUnlinked(dir)
+	b, err := createUnlinkedTempFile(dir)
 	if err != nil {
 		return false
 	}

@@ -20,66 +20,68 @@ type MirrorConfig struct {
 	Dir string
 	// Reserve is how many bytes of the disk must stay free. Default: 64 MiB.
 	Reserve int64
-	// Stall is how long a round waits for data from the home before it fails. Default: 2 minutes.
+	// Stall is how long a mirror update waits for data from the source host before it fails. Default: 2 minutes.
 	Stall time.Duration
 }
 
-// MirrorState describes a whole state, which is a complete snapshot of the home's tree at one instant.
+// MirrorState describes a complete snapshot of the source host's directory tree at one instant, also called a whole state.
 type MirrorState struct {
-	Taken    time.Time     // by the home's clock; the state includes all earlier writes
-	Serial   uint64        // Capture.Serial of that round
-	Bytes    int64         // of the files on the home's disk
-	Pause    time.Duration // of the writers in that round; 0: there was none
-	Received int64         // bytes of file content in that round
-	Owner    Owner         // local owner of the files that belong to the top directory's owner at the home
-	Label    string        // Capture.Label, or the result of Capture.Relabel
-	Emptied  string        // space-separated volumes that are empty at the home and have kept their files here
+	Taken    time.Time     // time of the snapshot, by the source host's clock; it includes all earlier writes
+	Serial   uint64        // Capture.Serial that the source host sent with the snapshot
+	Bytes    int64         // disk space that the files use on the source host
+	Pause    time.Duration // how long the writers were paused for the snapshot; 0 if they were not
+	Received int64         // bytes of file content transferred to reach this snapshot
+	Owner    Owner         // local owner of the files that belong to the top directory's owner at the source
+	Label    string        // source host's name for the snapshot: Capture.Label, or the result of Relabel
+	Emptied  string        // space-separated volumes that are empty at the source but keep their files here
 }
 
-// RoundConfig configures one round, which is one update of a Mirror from its home.
+// RoundConfig configures one round, which is one update of a Mirror from the source host (the copy's home).
 type RoundConfig struct {
-	// Client posts to URL, which leads to Sender.Serve.
+	// Client sends the requests to URL, where the source host serves them with Sender.Serve.
 	Client *http.Client
 	URL    string
 	// Header is added to the requests of the round. It may be nil.
 	Header http.Header
-	// Owner is as in Config. If it changes, the round compares all files.
+	// Owner is the local owner of the files that belong to the top directory's owner on the source host; nil means the user
+	// of this process. If it changes, the round compares all files.
 	Owner *Owner
-	// Volumes are directories, relative to the tree. A volume that is emptied at the home keeps its files in the mirror. If
-	// all volumes are empty at the home, the round fails with an EmptiedError.
+	// Volumes lists the directories of the copy's volumes, relative to the tree. A volume that is emptied on the source host
+	// keeps its files in the mirror. If all volumes are empty there, the round fails with an EmptiedError.
 	Volumes []string
 	// Accept decides whether a round may replace the complete snapshot that the mirror holds; it is not called if there is
 	// none. It gets that snapshot's state, and the label with which the sending host names the state of its own tree
 	// (Capture.Label). An error refuses the round before it changes anything. Accept may be nil.
 	Accept func(held MirrorState, label string) error
-	// Compare makes the round read all files on both hosts instead of trusting the home's ledger.
+	// Compare makes the round read all files on both hosts, instead of trusting the source host's index of the mirror (the
+	// ledger).
 	Compare bool
-	// BeforeCommit runs when the round has arrived, and the mirror still has its earlier state. An error
-	// drops the round. It may be nil.
+	// BeforeCommit is called when all changes have been received, while the mirror still has its earlier state. An error
+	// discards the changes. It may be nil.
 	BeforeCommit func(context.Context) error
 }
 
-// ErrNoState means that a mirror holds no complete snapshot of its home yet.
+// ErrNoState means that a mirror holds no complete snapshot of the source directory yet.
 var ErrNoState = errors.New("the mirror has no whole state yet")
 
 // Mirror holds a replica of another host's directory tree. Each round takes it from one complete snapshot (a whole state) to
 // the next. Any goroutine may call its methods.
 type Mirror struct {
 	cfg      MirrorConfig
-	state    atomic.Pointer[savedState] // the last whole state; nil: none
+	state    atomic.Pointer[savedState] // the latest complete snapshot; nil if there is none
 	progress byteProgress
 	lifetime context.Context //nolint:containedctx // Close ends it
 	cancel   context.CancelCauseFunc
-	stepHook func(name string) error // lets tests interrupt a commit or an apply
+	stepHook func(name string) error // lets tests interrupt each step of committing or applying a journal
 
-	roundLock ctxLock // held during a round; it guards the next field
+	roundLock ctxLock // held during a round or an audit; guards the field damaged
 	damaged   bool    // an audit has found a difference, and no round has compared all files since
 
-	diskLock           ctxLock     // held to change the state, or a tree that has one; it guards the next fields
+	diskLock           ctxLock     // held to change the saved state or a complete tree; guards the four fields below
 	queuedJournals     []uint64    // the committed journals that are not applied yet
-	freshJournal       uint64      // the journal that this process has written and not begun to apply
+	freshJournal       uint64      // number of the journal that this process has just written and not begun to apply
 	stateFileUncertain bool        // the state on the disk may differ from the one in memory
-	treeState          MirrorState // the state that the tree shows while Rest keeps it unchanged
+	treeState          MirrorState // the snapshot that readers see while Mirror.Rest keeps the tree unchanged
 
 	mu sync.Mutex
 	// callers of Rest that have not released the tree
@@ -104,8 +106,8 @@ func (t ctxLock) lock(ctx context.Context) error {
 
 func (t ctxLock) unlock() { <-t }
 
-// OpenMirror opens the mirror in cfg.Dir, and makes that directory if necessary. It reads only the
-// state; Round and Rest finish an interrupted apply.
+// OpenMirror opens the mirror in cfg.Dir, and makes that directory if necessary. It reads only the saved state. A journal
+// that was not fully applied is finished by the next call of Round or Rest.
 func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("configure mirror: Dir is missing")
@@ -124,7 +126,7 @@ func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	return m, nil
 }
 
-// Close ends a running round or apply, and waits for it. The tree does not change afterwards.
+// Close cancels a running round or the applying of a journal, and waits for its end. The tree does not change afterwards.
 func (m *Mirror) Close() error {
 	m.cancel(errClosed)
 	for _, t := range []ctxLock{m.roundLock, m.diskLock} {
@@ -146,7 +148,7 @@ func (m *Mirror) contextUntilClosed(ctx context.Context) (context.Context, func(
 
 func (m *Mirror) treeDir() string { return filepath.Join(m.cfg.Dir, Data) }
 
-// State returns the last whole, durable state, and reports whether there is one. It does not block.
+// State describes the mirror's latest complete, durable snapshot, and reports whether there is one. It does not block.
 func (m *Mirror) State() (MirrorState, bool) {
 	if s := m.state.Load(); s != nil {
 		return s.toMirrorState(), true
@@ -159,9 +161,9 @@ func (m *Mirror) Progress() (done, total int64) {
 	return m.progress.done.Load(), m.progress.total.Load()
 }
 
-// Rest brings the tree to the last whole state, flushes it, and keeps it unchanged for reading until release is called.
-// Rounds continue meanwhile and queue their journals. If another caller already keeps the tree unchanged, the tree stays at
-// its present state, which st describes. Without a whole state Rest returns ErrNoState.
+// Rest brings the tree to the latest complete snapshot, flushes it, and keeps it unchanged for reading until release is
+// called. Rounds continue meanwhile and queue their changes in journals. If another caller is already reading, the tree
+// stays at its present snapshot, which st describes. Without a complete snapshot Rest returns ErrNoState.
 func (m *Mirror) Rest(ctx context.Context) (tree string, st MirrorState, release func(), err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
@@ -196,8 +198,9 @@ func (m *Mirror) Rest(ctx context.Context) (tree string, st MirrorState, release
 	}), nil
 }
 
-// Surrender hands the tree over: if the mirror has a whole state, it brings the tree to that state and calls take, which
-// moves the tree away. The next round starts from nothing. Surrender fails while a caller of Rest holds the tree.
+// Surrender hands the mirror's files over to the caller. If the mirror has a complete snapshot, it brings the tree to that
+// snapshot and calls the take function, which moves the tree away. The next round starts from nothing. Surrender fails while
+// a caller of Rest is reading the tree.
 func (m *Mirror) Surrender(ctx context.Context, take func(tree string, st MirrorState) error) error {
 	for _, t := range []ctxLock{m.roundLock, m.diskLock} {
 		if err := t.lock(ctx); err != nil {
@@ -227,11 +230,11 @@ func (m *Mirror) readersDone() <-chan struct{} {
 	return m.released
 }
 
-// Round brings the mirror to the present state of the home. After an error the mirror has its earlier whole state, or the
-// new one if only applying the changes failed: see State. Rounds run one at a time.
+// Round updates the mirror to the present state of the source directory. After an error the mirror has its earlier snapshot,
+// or the new one if only applying the changes failed; State says which. Rounds run one at a time.
 //
-// If the home does not know the mirror's state, the holder sends a listing of its tree. While Rest holds the tree and
-// journals are queued, such a round waits for the release.
+// If the source host does not know the mirror's state, this host sends it a listing of the mirror's files. That needs all
+// queued journals to be applied, so such a round may wait until the callers of Rest release the tree.
 func (m *Mirror) Round(ctx context.Context, cfg RoundConfig) (MirrorState, error) {
 	if cfg.Client == nil || cfg.URL == "" {
 		return MirrorState{}, errors.New("configure mirror: Client or URL is missing")
@@ -281,7 +284,7 @@ func (m *Mirror) runRound(ctx context.Context, cfg RoundConfig, owner Owner, lis
 	return in.next.toMirrorState(), nil
 }
 
-// wrapDiskError adds the operation and the mirror's directory to an error of the holder's disk. It returns nil for nil.
+// wrapDiskError adds the operation and the mirror's directory to an error of this host's disk. It returns nil for nil.
 func (m *Mirror) wrapDiskError(op string, err error) error {
 	if err == nil {
 		return nil

@@ -22,20 +22,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// mirrorRoundReceiver is the holder's side of one round: it sends the request, and stores and commits the ops that come back.
+// mirrorRoundReceiver is the receiving side of one mirror update. It sends the request, and stores and commits the ops that
+// come back.
 type mirrorRoundReceiver struct {
 	*Mirror
-	last        *savedState // nil: there is no whole state to protect
+	last        *savedState // the mirror's previous complete snapshot; nil if there is none to protect
 	next        savedState
-	sendListing bool // the request lists the tree
+	sendListing bool // the request includes a listing of the mirror's files
 
-	dir     *os.File   // MirrorConfig.Dir
-	direct  *opApplier // writes into the tree if last is nil
-	journal *os.File   // nil until the first op
+	dir     *os.File   // the mirror's directory, MirrorConfig.Dir, opened
+	direct  *opApplier // writes straight into the tree; set only if there is no previous snapshot
+	journal *os.File   // this round's journal file; nil until an op is written to it
 	out     *opWriter
 
-	listedBytes     int64 // bytes of the listed files
-	announced       bool  // the first opProgress has come
+	listedBytes     int64 // disk space of the mirror's files that the request has listed
+	announced       bool  // the source host has announced the tree's size, in its first opProgress
 	neededBytes     int64 // bytes that applying the journal may take
 	neededInodes    int64 // inodes that applying the journal may take
 	largestFile     int64 // size of the largest file in the journal
@@ -82,7 +83,7 @@ func (in *mirrorRoundReceiver) prepare(ctx context.Context) (ready bool, err err
 		return false, in.wrapDiskError("make the mirror", err)
 	}
 	if in.dir, err = os.Open(in.cfg.Dir); err == nil {
-		err = in.removeUncommitted()
+		err = in.removeUncommittedJournals()
 	}
 	return true, in.wrapDiskError("open the mirror", err)
 }
@@ -118,11 +119,11 @@ func (in *mirrorRoundReceiver) close() {
 		in.journal.Close()
 		in.diskLock <- struct{}{}
 		defer in.diskLock.unlock()
-		_ = in.removeUncommitted() // the next round tries again
+		_ = in.removeUncommittedJournals() // on failure, the next round removes the journal
 	}
 }
 
-// receive requests a round from the home and handles all ops of the response.
+// receive requests a mirror update from the source host, and handles all ops of the response.
 func (in *mirrorRoundReceiver) receive(ctx context.Context, cfg RoundConfig) (err error) {
 	h := &helloMessage{Stall: in.cfg.Stall, Partial: true}
 	if in.last != nil {
@@ -184,13 +185,13 @@ func (in *mirrorRoundReceiver) receive(ctx context.Context, cfg RoundConfig) (er
 		return fmt.Errorf("receive a round: %w", err)
 	}
 	if err == nil {
-		_, _ = io.CopyN(io.Discard, answer, 1) // so that the connection can be used again
+		_, _ = io.CopyN(io.Discard, answer, 1) // read to the end of the body, so that the connection can be reused
 	}
 	return err
 }
 
-// postToSourceHost posts a request to the home and returns the body of a successful response. last is the holder's whole state, or
-// nil.
+// postToSourceHost posts a request to the host with the original data, and returns the body of a successful response. last
+// is the mirror's latest complete snapshot, or nil.
 func postToSourceHost(ctx context.Context, cfg RoundConfig, last *savedState, header http.Header, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, cfg.URL, body)
 	if err != nil {
@@ -271,7 +272,7 @@ func (in *mirrorRoundReceiver) handleOp(o op) error {
 		}
 	}
 
-	// Without a whole state to protect, content goes straight into the tree.
+	// If there is no earlier snapshot to protect, content bypasses the journal and goes straight into the tree.
 	if in.direct != nil && !o.isLinkOrDirMeta() {
 		return in.wrapWriteError(in.direct.applyContentOp(o))
 	}
@@ -301,8 +302,8 @@ func (in *mirrorRoundReceiver) appendToJournal(o op) (err error) {
 	return in.out.send(o)
 }
 
-// checkFreeSpace fails unless the disk can hold more bytes, in addition to the space for applying the journal and the
-// reserve.
+// checkFreeSpace fails unless the disk has space for the given number of bytes, in addition to the space for applying the
+// journal and the reserve.
 func (in *mirrorRoundReceiver) checkFreeSpace(more int64) error {
 	free, inodes, err := freeSpace(in.dir)
 	switch need := more + in.neededBytes + in.cfg.Reserve; {

@@ -18,14 +18,14 @@ const processCost = 20
 
 var errOpenFilesUnknown = errors.New("the files in use are not known")
 
-// eachInodeInUse calls f with the inode numbers of the files that paused processes have open or mapped as shared, on any
-// file system. It gives up if that costs more than visiting budget entries of a tree.
+// eachInodeInUse calls f with the inode numbers of the files that the paused processes have open or mapped as shared, on any
+// file system. budget limits the work, in units of one visited tree entry; if it is exceeded, the call fails.
 func eachInodeInUse(pids []int, budget int, f func(ino uint64)) error {
 	if budget -= len(pids) * processCost; pids == nil || budget < 0 {
 		return errOpenFilesUnknown
 	}
 	for _, pid := range pids {
-		dir, maps, err := liveThread(pid)
+		dir, maps, err := liveThreadDirAndMaps(pid)
 		if err != nil {
 			return err
 		}
@@ -42,9 +42,9 @@ func eachInodeInUse(pids []int, budget int, f func(ino uint64)) error {
 	return nil
 }
 
-// liveThread returns the /proc directory and the memory maps of a running thread of a process, whose main thread may have
+// liveThreadDirAndMaps returns the /proc directory and the memory maps of a running thread of a process, whose main thread may have
 // exited. It returns no directory for a process that has exited, and so has closed its files.
-func liveThread(pid int) (dir string, maps []byte, err error) {
+func liveThreadDirAndMaps(pid int) (dir string, maps []byte, err error) {
 	tasks := "/proc/" + strconv.Itoa(pid) + "/task/"
 	dir = tasks + strconv.Itoa(pid)
 	if maps, err = os.ReadFile(dir + "/maps"); len(maps) > 0 {
@@ -87,7 +87,7 @@ func eachOpenFile(fds string, budget *int, f func(ino uint64)) error {
 		return err
 	}
 	defer dir.Close()
-	return eachName(dir, func(name string) error {
+	return eachNameInDir(dir, func(name string) error {
 		if *budget--; *budget < 0 {
 			return errOpenFilesUnknown
 		}
@@ -96,7 +96,7 @@ func eachOpenFile(fds string, budget *int, f func(ino uint64)) error {
 		if err == nil && st.Mode&unix.S_IFMT == unix.S_IFREG {
 			f(st.Ino)
 		}
-		if errors.Is(err, unix.ENOENT) { // closed
+		if errors.Is(err, unix.ENOENT) { // the descriptor was closed meanwhile
 			return nil
 		}
 		return err

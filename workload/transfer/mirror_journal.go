@@ -23,15 +23,15 @@ import (
 // Names of the files next to the mirror's tree. All except the state file end in the number of a journal.
 const (
 	stateFile   = "state"
-	journalFile = "journal-" // the ops of a round
-	linksFile   = "links-"   // the same file, once its early ops are applied and flushed
+	journalFile = "journal-" // holds the ops of one mirror update
+	linksFile   = "links-"   // a journal is renamed to this once only hard links and directory metadata remain
 	reserveFile = "room-"    // reserves the disk space that applying the journal needs
 )
 
 // savedState is the content of a mirror's state file. Replacing that file commits a round.
 type savedState struct {
 	Tree     dirIdentity `cbor:"1,keyasint"`
-	Journal  uint64      `cbor:"2,keyasint"` // the tree and the journals up to this one make the state
+	Journal  uint64      `cbor:"2,keyasint"` // number of the last committed journal; later journals are not part of the state
 	Outcome  roundResult `cbor:"3,keyasint"`
 	Received int64       `cbor:"4,keyasint"`
 	Owner    Owner       `cbor:"5,keyasint"`
@@ -45,7 +45,7 @@ func (s *savedState) toMirrorState() MirrorState {
 // dirIdentity distinguishes a directory from one that has replaced it, which often gets the same inode number.
 type dirIdentity struct {
 	Ino  uint64 `cbor:"1,keyasint"`
-	Born int64  `cbor:"2,keyasint"` // 0 if the file system does not record it
+	Born int64  `cbor:"2,keyasint"` // birth time in Unix nanoseconds; 0 if the file system does not record it
 }
 
 // identifyDir returns the inode number and birth time of dir, or the zero value if dir is missing.
@@ -154,15 +154,15 @@ func (m *Mirror) saveState(s *savedState) error {
 	return nil
 }
 
-// dropState leaves the mirror without a whole state. The next round compares all files.
+// dropState forgets that the mirror holds a complete snapshot. The next round compares all files.
 func (m *Mirror) dropState() error {
 	m.state.Store(nil)
 	m.queuedJournals = nil
 	return m.saveState(nil)
 }
 
-// removeUncommitted removes the journals that are not committed.
-func (m *Mirror) removeUncommitted() error {
+// removeUncommittedJournals removes the journals that are not committed.
+func (m *Mirror) removeUncommittedJournals() error {
 	if m.stateFileUncertain {
 		if err := m.saveState(m.state.Load()); err != nil {
 			return err
@@ -176,7 +176,8 @@ func (m *Mirror) removeUncommitted() error {
 	})
 }
 
-// applyQueuedJournals applies the queued journals to the tree, unless Rest holds the tree.
+// applyQueuedJournals applies the queued journals to the tree. It does nothing while a caller of Mirror.Rest is reading the
+// tree.
 func (m *Mirror) applyQueuedJournals(ctx context.Context) error {
 	if m.readersDone() != nil {
 		return nil
@@ -236,7 +237,8 @@ func (m *Mirror) applyJournal(ctx context.Context, n uint64) error {
 		}
 	}
 
-	// Early ops must not be replayed once hard links exist. The rename records that they are done.
+	// Content ops must not be replayed once hard links exist, because they could write through a link. Renaming the journal
+	// records that they are done.
 	if links {
 		if err := m.runStep("flush early", func() error { return unix.Syncfs(int(f.Fd())) }); err != nil {
 			return err
@@ -264,7 +266,7 @@ func (m *Mirror) applyJournal(ctx context.Context, n uint64) error {
 	return m.runStep("flush drop", func() error { return durable.SyncDir(m.cfg.Dir) })
 }
 
-// runStep runs one step of a commit or an apply, after the hook with which tests interrupt it.
+// runStep runs one step of committing or applying a journal. It first calls the hook with which tests interrupt that step.
 func (m *Mirror) runStep(step string, f func() error) error {
 	if err := m.stepHook(step); err != nil {
 		return err

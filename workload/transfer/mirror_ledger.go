@@ -15,42 +15,47 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// ledgerRecord is the ledger's record of one path in the holder's tree. The zero value means that the holder lacks the path.
+// ledgerRecord is what the source host knows about one path in a mirror. The zero value means that the mirror lacks the
+// path.
 type ledgerRecord struct {
-	// Kind is kindOther for an entry that the holder must replace, and for an additional hard link to a file.
+	// Kind is the entry's file type. It is kindOther for an entry that must be replaced in the mirror, and for an additional
+	// hard link to a file.
 	Kind entryKind `cbor:"1,keyasint"`
-	// ID identifies the holder's directory or inode, and is never used again.
+	// ID identifies the mirror's directory or inode within the ledger. IDs are never reused.
 	ID uint64 `cbor:"2,keyasint,omitempty"`
-	// Have is the stamp that the home's file had when the holder got its content. It is zero if a later change might not
-	// alter the stamp.
+	// Have is the change stamp (size, times, inode) that the source file had when its content was sent to the mirror. It is
+	// zero if a later change might not alter the stamp.
 	Have changeStamp `cbor:"3,keyasint,omitzero"`
-	Meta []byte      `cbor:"4,keyasint,omitempty"` // the sum of the metadata
-	// UID and GID are those of attr. They also change with the owner of the top directory.
+	Meta []byte      `cbor:"4,keyasint,omitempty"` // checksum of the entry's metadata, from metadataChecksum
+	// UID and GID are the owner, encoded as in the attr struct, where 0 means the top directory's owner. So they can also
+	// change when the top directory changes its owner.
 	UID uint64 `cbor:"5,keyasint,omitempty"`
 	GID uint64 `cbor:"6,keyasint,omitempty"`
-	// Primary is set for an additional hard link to the file ID. It is the path through which that file is written.
+	// Primary is set if the entry is an additional hard link. It is the path through which the linked file's content is
+	// written, and the field ID identifies that file.
 	Primary []byte `cbor:"7,keyasint,omitempty"`
-	// Shared is the holder's inode number of a listed file that has several names.
+	// Shared is the file's inode number on the mirror's host, if that host has listed the file with several hard links.
 	Shared uint64 `cbor:"8,keyasint,omitempty"`
-	// Ino is the home's inode number, under which inodeKey finds the entry; 0: it is not indexed.
+	// Ino is the entry's inode number on the source host, by which the ledger indexes it (see inodeKey). It is 0 if the
+	// entry is not indexed.
 	Ino uint64 `cbor:"9,keyasint,omitempty"`
 }
 
-// isCurrent reports whether the holder's entry is known to equal the home's file with these attributes.
+// isCurrent reports whether the mirror's entry is known to equal the source file with the attributes a.
 func (e *ledgerRecord) isCurrent(a attr) bool {
 	return e.Kind == a.Kind && e.Have != changeStamp{} && e.Have == a.changeStamp() && e.UID == a.UID && e.GID == a.GID
 }
 
-// Buckets of a ledger, and the keys of bRound.
+// Names of the ledger's bbolt buckets (b...), and the keys in the bucket bRound (k...).
 var (
-	bHeld  = []byte("held")  // see entryKey, sumsKey, inodeKey and inodeClaimKey
-	bUndo  = []byte("undo")  // number → key and earlier value in bHeld
-	bNames = []byte("names") // the inodes of one pass that do not fit into memory
+	bHeld  = []byte("held")  // what the mirror holds: entries, checksums, the inode index and hard link claims
+	bUndo  = []byte("undo")  // undo log for bHeld: sequence number → key and its earlier value
+	bNames = []byte("names") // hard-linked inodes of the current pass that do not fit into memory
 	bRound = []byte("round")
 
 	kKey     = []byte("key")     // hash key of the checksums
-	kBase    = []byte("base")    // token of the state to which bUndo leads back
-	kPending = []byte("pending") // token of the state in bHeld, if its round was completed
+	kBase    = []byte("base")    // token of the mirror state that the undo log restores
+	kPending = []byte("pending") // token of the last completed round, which the mirror's host has not confirmed yet
 )
 
 func numberKey(prefix byte, n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{prefix}, n) }
@@ -58,12 +63,12 @@ func numberKey(prefix byte, n uint64) []byte { return binary.BigEndian.AppendUin
 // entryKey returns the ledger key of a directory entry's ledgerRecord. The top directory is "." in directory 0.
 func entryKey(dir uint64, name string) []byte { return append(numberKey('e', dir), name...) }
 
-// sumsKey returns the ledger key of a chunk's checksums. A chunk of only zeros has none.
-func sumsKey(file uint64, chunk int64) []byte {
+// chunkChecksumsKey returns the ledger key of a chunk's checksums. A chunk of only zeros has none.
+func chunkChecksumsKey(file uint64, chunk int64) []byte {
 	return binary.BigEndian.AppendUint64(numberKey('s', file), uint64(chunk))
 }
 
-// inodeKey returns the ledger key that maps an inode at the home to the path of the entry with the given key.
+// inodeKey returns the ledger key that maps an inode of the source host to a path. entry is the entryKey of that path.
 func inodeKey(ino uint64, entry []byte) []byte { return append(numberKey('i', ino), entry...) }
 
 // inodeClaimKey returns the ledger key that marks a hard-linked file on the holder (the host with the mirror) as taken.
@@ -78,10 +83,10 @@ type ledger struct {
 	db      *bbolt.DB
 	tx      *bbolt.Tx
 	err     error
-	writes  int  // in the open transaction
-	batch   int  // writes after which it is committed
-	changed bool // bHeld was written
-	logUndo bool // writes to bHeld are logged
+	writes  int  // number of writes in the open transaction
+	batch   int  // number of writes after which the transaction is committed
+	changed bool // the records of the mirror's content (bucket bHeld) have changed
+	logUndo bool // writes to the bucket bHeld are recorded in the undo log
 }
 
 const (
@@ -119,7 +124,7 @@ func openLedger(dir, boot string, batch int, fresh bool) (*ledger, error) {
 // close drops the writes since the last commit.
 func (l *ledger) close() {
 	if l.tx != nil {
-		_ = l.tx.Rollback() // it fails if the transaction has ended
+		_ = l.tx.Rollback() // Rollback fails harmlessly if the transaction has already ended
 	}
 	l.db.Close()
 }
@@ -171,7 +176,7 @@ func (l *ledger) write(bucket, key, value []byte) {
 // commitIfLarge commits the open transaction once it has reached the batch size.
 func (l *ledger) commitIfLarge() {
 	if l.writes >= l.batch {
-		_ = l.commit() // x.err keeps the error
+		_ = l.commit() // l.err keeps the error
 	}
 }
 
@@ -185,13 +190,14 @@ func (l *ledger) dropBucket(bucket []byte) {
 // nextSequence returns the next number of a bucket.
 func (l *ledger) nextSequence(bucket []byte) (n uint64) {
 	if b := l.bucketForWrite(bucket); b != nil {
-		b.FillPercent = 0.9 // numbers only grow
+		b.FillPercent = 0.9 // sequence keys only grow, so pages can be filled densely
 		n, l.err = b.NextSequence()
 	}
 	return n
 }
 
-// set changes bHeld, and logs how to undo that.
+// set writes a key of the bucket bHeld, which describes the mirror's content. If logUndo is set, it also saves the old value
+// in the undo log.
 func (l *ledger) set(key, value []byte) {
 	old := l.get(bHeld, key)
 	if bytes.Equal(old, value) {
@@ -206,14 +212,15 @@ func (l *ledger) set(key, value []byte) {
 	l.commitIfLarge()
 }
 
-// knowsToken reports whether syncToHolderState can bring the ledger to the holder's state that this token identifies.
-func (l *ledger) knowsToken(token []byte) bool {
+// knowsMirrorState reports whether token identifies a mirror state that the ledger can describe: the one before or after the last
+// round.
+func (l *ledger) knowsMirrorState(token []byte) bool {
 	return len(token) > 0 && (bytes.Equal(token, l.get(bRound, kPending)) || bytes.Equal(token, l.get(bRound, kBase)))
 }
 
-// syncToHolderState makes the ledger match the holder's state. It keeps the last round if the holder presents that round's token, and
-// undoes the round otherwise.
-func (l *ledger) syncToHolderState(ctx context.Context, token []byte, tick func()) error {
+// syncToMirrorState makes the ledger match the state of the mirror's host. It keeps the last round's changes if that host
+// presents the round's token, and undoes them otherwise.
+func (l *ledger) syncToMirrorState(ctx context.Context, token []byte, tick func()) error {
 	if pending := l.get(bRound, kPending); pending != nil {
 		if bytes.Equal(token, pending) {
 			l.dropBucket(bUndo)
@@ -255,8 +262,8 @@ func (l *ledger) setEntry(key []byte, e ledgerRecord) {
 	}
 }
 
-// setInode is setEntry for an entry that has the inode number ino at the home.
-func (l *ledger) setInode(p scanEntry, e ledgerRecord, ino uint64) {
+// setEntryAndIndexInode stores the record of an entry, and indexes its path by ino, its inode number on the source host.
+func (l *ledger) setEntryAndIndexInode(p scanEntry, e ledgerRecord, ino uint64) {
 	if e.Ino = ino; p.old.Ino != ino {
 		if p.old.Ino != 0 {
 			l.set(inodeKey(p.old.Ino, p.key), nil)
@@ -266,8 +273,8 @@ func (l *ledger) setInode(p scanEntry, e ledgerRecord, ino uint64) {
 	l.setEntry(p.key, e)
 }
 
-// eachPath calls f with the paths at which a pass has last seen an inode.
-func (l *ledger) eachPath(ino uint64, f func(string)) {
+// eachPathOfInode calls f with the paths at which a pass has last seen an inode.
+func (l *ledger) eachPathOfInode(ino uint64, f func(string)) {
 	if b := l.bucket(bHeld); b != nil {
 		c, prefix := b.Cursor(), inodeKey(ino, nil)
 		for k, v := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, v = c.Next() {
@@ -297,7 +304,7 @@ type namedEntry struct {
 	ledgerRecord
 }
 
-// children returns up to n entries of a directory whose names sort behind the name after.
+// children returns up to n entries of a directory in the order of their names, starting after the given name.
 func (l *ledger) children(dir uint64, after string, n int) (list []namedEntry) {
 	b := l.bucket(bHeld)
 	if b == nil {
@@ -330,28 +337,29 @@ func (l *ledger) eachChildAfter(dir uint64, after string, f func(namedEntry) err
 	}
 }
 
-// hasEntries reports whether path is a directory that has entries on the holder.
-func (l *ledger) hasEntries(path string) bool {
+// isNonEmptyDir reports whether path is a non-empty directory in the mirror.
+func (l *ledger) isNonEmptyDir(path string) bool {
 	e := l.lookup(path)
 	return e.Kind == kindDir && len(l.children(e.ID, "", 1)) > 0
 }
 
-// nextSums returns the first chunk of a file, at or after from, that has checksums. It returns noChunk if there is none.
-func (l *ledger) nextSums(file uint64, from int64) (chunk int64, sums []byte) {
+// nextChunkWithChecksums returns the number and the checksums of a file's next chunk that has checksums, starting at the given chunk. It
+// returns noChunk if there is none.
+func (l *ledger) nextChunkWithChecksums(file uint64, from int64) (chunk int64, sums []byte) {
 	if b := l.bucket(bHeld); b != nil {
 		prefix := numberKey('s', file)
-		if k, v := b.Cursor().Seek(sumsKey(file, from)); bytes.HasPrefix(k, prefix) {
+		if k, v := b.Cursor().Seek(chunkChecksumsKey(file, from)); bytes.HasPrefix(k, prefix) {
 			return int64(binary.BigEndian.Uint64(k[len(prefix):])), bytes.Clone(v)
 		}
 	}
 	return noChunk, nil
 }
 
-func (l *ledger) setSums(file uint64, chunk int64, sums []byte) {
+func (l *ledger) setChunkChecksums(file uint64, chunk int64, sums []byte) {
 	if isZero(sums) {
 		sums = nil
 	}
-	l.set(sumsKey(file, chunk), sums)
+	l.set(chunkChecksumsKey(file, chunk), sums)
 }
 
 // remove deletes a file's entry with its checksums, or a directory's entry with everything below it. It calls check for each
@@ -363,8 +371,8 @@ func (l *ledger) remove(key []byte, e ledgerRecord, check func() error) error {
 			return err
 		}
 	case kindFile:
-		for chunk, _ := l.nextSums(e.ID, 0); chunk != noChunk; chunk, _ = l.nextSums(e.ID, chunk+1) {
-			l.setSums(e.ID, chunk, nil)
+		for chunk, _ := l.nextChunkWithChecksums(e.ID, 0); chunk != noChunk; chunk, _ = l.nextChunkWithChecksums(e.ID, chunk+1) {
+			l.setChunkChecksums(e.ID, chunk, nil)
 		}
 	}
 	if e.Ino != 0 {

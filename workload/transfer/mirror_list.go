@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// treeLister writes the body of a round's request: a listing of the holder's tree with the checksums of its files.
+// treeLister writes the request body of a mirror update: a listing of the mirror's files with their checksums.
 type treeLister struct {
 	ctx    context.Context //nolint:containedctx // of the one request
 	out    *opWriter
-	tick   func() // called on each progress
+	tick   func() // called whenever the listing advances, to reset the stall timer
 	hasher *blockHasher
-	bytes  int64 // of the files, on the disk
+	bytes  int64 // disk space that the listed files use
 }
 
 func (l *treeLister) run(dir string, h *helloMessage) error {
@@ -38,7 +38,7 @@ func (l *treeLister) run(dir string, h *helloMessage) error {
 	if err := l.send(op{Kind: opHello, Hello: h}); err != nil {
 		return err
 	}
-	if err := l.out.out.flush(); err != nil { // so that a refusal comes before the work
+	if err := l.out.out.flush(); err != nil { // lets the source host refuse the request before the files are hashed
 		return err
 	}
 	if err := l.listDir(top, "."); err != nil {
@@ -55,11 +55,11 @@ func (l *treeLister) send(o op) error {
 }
 
 func (l *treeLister) listDir(dir *os.File, name string) error {
-	return eachName(dir, func(entry string) error { return l.listEntry(int(dir.Fd()), entry, path.Join(name, entry)) })
+	return eachNameInDir(dir, func(entry string) error { return l.listEntry(int(dir.Fd()), entry, path.Join(name, entry)) })
 }
 
-// listEntry lists one directory entry. Anything but a readable file or directory is listed as kindOther, which the home
-// replaces.
+// listEntry lists one directory entry. Anything but a readable file or directory is listed as kindOther, which makes the
+// source host replace it.
 func (l *treeLister) listEntry(dir int, name, full string) error {
 	var st unix.Stat_t
 	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
@@ -98,8 +98,8 @@ func isDiskDamage(err error) bool {
 	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EUCLEAN) || errors.Is(err, syscall.EBADMSG)
 }
 
-// listChecksums lists the sums of a file. A chunk that cannot be read gets sums that match nothing, so that
-// the home sends it again.
+// listChecksums lists the block checksums of a file. A chunk that cannot be read gets random checksums, so that the source
+// host sends it again.
 func (l *treeLister) listChecksums(f *os.File, size int64) error {
 	for chunk := nextDataChunk(f, 0, size); chunk != noChunk; chunk = nextDataChunk(f, chunk+1, size) {
 		sums, err := l.hasher.hashChunk(l.ctx, f, chunk, size)

@@ -13,7 +13,8 @@ import (
 // takes milliseconds.
 const watchFrom = 1000
 
-// pathSubset is a tree of names that selects the entries which a quick pass visits. A nil subset selects everything below it.
+// pathSubset is a tree of file names that selects the entries to visit in a quick pass, which scans only changed paths. A
+// nil subset selects everything below it.
 type pathSubset map[string]pathSubset
 
 // add selects a clean path, and all below it if deep is set.
@@ -39,14 +40,14 @@ func (r *round) takeChangedPaths() pathSubset {
 		only.add(p, true)
 	}
 	for t := range w.touched {
-		r.ledger.eachPath(t.ino, func(p string) { only.add(path.Join(p, t.name), t.name != "") })
+		r.ledger.eachPathOfInode(t.ino, func(p string) { only.add(path.Join(p, t.name), t.name != "") })
 	}
 	w.deferredPaths, w.touched = nil, map[changeEvent]struct{}{}
 	return only
 }
 
-// pathsForLivePass returns the paths that the next live pass visits, or nil for a full pass. Before a full pass over a large tree it
-// starts a watch.
+// pathsForLivePass returns the paths to scan in the next pass with running writers, or nil to scan all. Before a full scan
+// of a large tree it starts a fanotify watch.
 func (r *round) pathsForLivePass() pathSubset {
 	only := r.takeChangedPaths()
 	if only == nil {
@@ -72,8 +73,8 @@ func (r *round) stopWatch() {
 	r.watch = nil
 }
 
-// visitSelectedChildren visits the selected entries of a directory. Entries that the holder already has come first, so that a new hard
-// link to a file is linked instead of sent again.
+// visitSelectedChildren visits the selected entries of a directory. Entries that the mirror already has come first, so that
+// a new hard link to a file is linked instead of sent again.
 func (s *scanPass) visitSelectedChildren(fd int, p scanEntry) error {
 	var fresh []scanEntry
 	for _, name := range slices.Sorted(maps.Keys(p.only)) {

@@ -20,7 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// round is the home's side of one update of a mirror: the passes that scan the tree and send its changes to the holder.
+// round is the sending side of one mirror update: the passes that scan the source tree and send its changes to the mirror's
+// host.
 type round struct {
 	*Sender
 	capture      Capture
@@ -31,13 +32,13 @@ type round struct {
 	hasher       *blockHasher
 	wire         *opWriter
 	canClone     bool
-	guarded      map[string]*volumeGuard // by path
+	guarded      map[string]*volumeGuard // volumes whose mirrored files are protected from being emptied, by path
 	watch        *changeWatch
-	walkCost     time.Duration // of the last full pass, without the files that it has read
+	walkCost     time.Duration // duration of the last full pass, without the time for reading files
 	compareTimes compareTimes
 
-	waiting   atomic.Bool  // the round waits for other rounds
-	ticks     atomic.Int64 // grows while the round does any work
+	waiting   atomic.Bool  // the round waits for the rounds of other trees that share its pause
+	ticks     atomic.Int64 // activity counter; keepAlive uses it to detect that the round advances
 	doneBytes atomic.Int64 // bytes of the tree that the furthest pass has looked at
 }
 
@@ -56,8 +57,8 @@ func (r *round) close() {
 
 func (r *round) advanceProgress(done int64) { r.doneBytes.Store(max(r.doneBytes.Load(), done)) }
 
-// serve runs the round and sends its result. If the connection fails, the holder misses opEnd. It reports whether the
-// round has succeeded.
+// serve runs the round, sends its result, and reports whether it has succeeded. If the connection fails, the mirror's host
+// notices that opEnd is missing.
 func (r *round) serve(ctx context.Context) bool {
 	alive, stop := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
@@ -72,8 +73,8 @@ func (r *round) serve(ctx context.Context) bool {
 	return r.wire.send(last) == nil && r.wire.send(op{Kind: opEnd}) == nil && err == nil
 }
 
-// keepAlive sends progress to the holder as long as the round advances, or waits for others. If the home's disk hangs, it sends
-// nothing, and the holder times out.
+// keepAlive sends progress to the mirror's host as long as the round advances, or waits for the rounds of other trees. If
+// this host's disk hangs, it sends nothing, and the mirror's host times out.
 func (r *round) keepAlive(ctx context.Context) {
 	t := time.NewTicker(min(max(r.hello.Stall/4, time.Millisecond), time.Second))
 	defer t.Stop()
@@ -85,7 +86,7 @@ func (r *round) keepAlive(ctx context.Context) {
 		}
 		if now := r.ticks.Load() + r.bytesRead.Load(); now != seen || r.waiting.Load() {
 			seen = now
-			_ = r.sendProgress() // the pass gets the same error
+			_ = r.sendProgress() // the scan gets the same error at its next send
 		}
 	}
 }
@@ -97,16 +98,16 @@ func (r *round) sendProgress() error {
 
 func (r *round) run(ctx context.Context) (res roundResult, err error) {
 	ledger, token := r.ledger, r.hello.Token
-	if r.hello.Key == nil && !ledger.knowsToken(token) {
+	if r.hello.Key == nil && !ledger.knowsMirrorState(token) {
 		return res, errUnknownToken
 	}
-	if err := ledger.syncToHolderState(ctx, token, func() { r.ticks.Add(1) }); err != nil {
+	if err := ledger.syncToMirrorState(ctx, token, func() { r.ticks.Add(1) }); err != nil {
 		return res, err
 	}
 	ledger.logUndo, ledger.changed = len(token) > 0, false
 	r.hasher = newHasher(bytes.Clone(ledger.get(bRound, kKey)), &r.bytesRead)
 
-	if err := r.guardVolumes(); err != nil {
+	if err := r.guardAgainstEmptiedVolumes(); err != nil {
 		return res, err
 	}
 	if r.hello.Key != nil {
@@ -125,7 +126,7 @@ func (r *round) run(ctx context.Context) (res roundResult, err error) {
 		return res, err
 	}
 
-	// The holder gets a new token only if its tree changes.
+	// The mirror's state gets a new token only if its files change.
 	res.Label = cmp.Or(res.Label, r.capture.Label)
 	res.Token, res.Serial, res.Bytes = token, r.capture.Serial, r.totalBytes.Load()
 	if changed {
@@ -141,10 +142,10 @@ func (r *round) run(ctx context.Context) (res roundResult, err error) {
 func (r *round) estimateSize(ctx context.Context, parent int, name string) (n int64) {
 	dir, err := openAt(parent, name, unix.O_DIRECTORY)
 	if err != nil {
-		return 0 // the pass reports it
+		return 0 // the scan reports the error later
 	}
 	defer dir.Close()
-	_ = eachName(dir, func(name string) error {
+	_ = eachNameInDir(dir, func(name string) error {
 		var st unix.Stat_t
 		if r.ticks.Add(1); unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil {
 			switch a := r.tree.toAttr(&st); a.Kind {
@@ -161,21 +162,22 @@ func (r *round) estimateSize(ctx context.Context, parent int, name string) (n in
 
 const maxLivePasses = 3
 
-// needsAnotherLivePass reports whether another live pass should follow pass number n. took is the duration of pass n, and
-// cost is the part of it that a paused pass would have needed. Each pass reads the files that changed during the one before,
-// so passes get shorter.
+// needsAnotherLivePass reports whether another pass with running writers should follow pass number n. took is the duration
+// of pass n, cost is how long it would have taken with paused writers, and limit is the longest pause. Each pass reads only
+// the files that changed during the previous one, so passes get shorter.
 func needsAnotherLivePass(n int, took, cost, limit time.Duration) bool {
 	return n < maxLivePasses && (cost > limit/2 || n == 1 && took > limit)
 }
 
-// mayFitPause reports whether a pause with the predicted cost is worth trying. A prediction can be too high, because the
-// writers compete with a live pass. So up to twice the limit is tried, unless a pause has already exceeded this limit.
+// mayFitPause reports whether a pause of the predicted duration is worth trying. The prediction can be too high, because it
+// was measured while the writers were running. So up to twice the limit is accepted, unless the last pause has already
+// exceeded this limit.
 func mayFitPause(cost, limit, overran time.Duration) bool {
 	return cost <= limit || cost <= 2*limit && overran < limit
 }
 
-// runPasses scans the tree until the holder can get a consistent state: live passes first, then one with paused writers. It
-// reports whether any ops were sent.
+// runPasses scans the tree until the mirror can get a consistent snapshot: first while the writers run, and then once while
+// they are paused. It reports whether any ops were sent.
 func (r *round) runPasses(ctx context.Context) (res roundResult, changed bool, err error) {
 	res.Taken = time.Now().UnixNano()
 	if r.capture.Pause == nil {
@@ -204,17 +206,17 @@ func (r *round) runPasses(ctx context.Context) (res roundResult, changed bool, e
 		}
 
 		if n == 1 {
-			if anyChanged, err := r.awaitOthers(ctx, changed); err != nil || !anyChanged {
+			if anyChanged, err := r.awaitOtherRounds(ctx, changed); err != nil || !anyChanged {
 				return res, false, err
 			}
 			took = time.Since(begun) // the writers have also changed files during the wait
 		}
 
 		switch {
-		case s.only == nil && r.watch.isComplete() && n <= maxLivePasses: // a quick pass predicts the pause
+		case s.only == nil && r.watch.isComplete() && n <= maxLivePasses: // go on with a pass over only the changed paths, to predict the pause
 		case needsAnotherLivePass(n, took, cost, limit):
 		case mayFitPause(cost, limit, r.exceededLimit):
-			if _, err := r.awaitOthers(ctx, true); err != nil {
+			if _, err := r.awaitOtherRounds(ctx, true); err != nil {
 				return res, false, err
 			}
 			res, err = r.runLastPass(ctx, cost)
@@ -222,14 +224,15 @@ func (r *round) runPasses(ctx context.Context) (res roundResult, changed bool, e
 		case changed:
 			return res, false, &PauseError{Limit: limit, Needed: cost}
 		default: // only other trees have changed, and this one is too large to be paused with them
-			_, err := r.awaitOthers(ctx, false)
+			_, err := r.awaitOtherRounds(ctx, false)
 			return res, false, err
 		}
 	}
 }
 
-// awaitOthers calls Capture.AwaitOthers. A round without others gets its own answer back.
-func (r *round) awaitOthers(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
+// awaitOtherRounds waits for the rounds of the other trees that are captured at the same instant, and reports whether any round
+// wants a pause. Without Capture.AwaitOthers it returns wantsPause at once.
+func (r *round) awaitOtherRounds(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
 	if r.capture.AwaitOthers == nil {
 		return wantsPause, nil
 	}
@@ -240,7 +243,7 @@ func (r *round) awaitOthers(ctx context.Context, wantsPause bool) (anyWantsPause
 
 // runLastPass scans the tree into a spool while the writers are paused, and then sends the spool.
 func (r *round) runLastPass(ctx context.Context, predicted time.Duration) (res roundResult, err error) {
-	spool, err := createUnlinked(r.cfg.Work)
+	spool, err := createUnlinkedTempFile(r.cfg.Work)
 	if err != nil {
 		return res, err
 	}
@@ -294,9 +297,10 @@ func (r *round) scanPaused(ctx context.Context, s *scanPass, predicted time.Dura
 	var cancel context.CancelFunc
 	s.ctx, cancel = context.WithDeadline(ctx, begun.Add(limit))
 	defer cancel()
-	stop := onCancel(s.ctx, func() { _ = resume() }) // the call below returns the error
+	stop := onCancel(s.ctx, func() { _ = resume() }) // resume runs only once, and its later call below returns the error
 
-	// The prediction assumed a quick pass. Give up at once if a full pass is needed and cannot fit.
+	// The predicted pause assumed a scan of only the changed paths. Give up at once if a full scan is needed and cannot fit
+	// into the limit.
 	quick := r.watch.isComplete()
 	if s.only = r.pathsForPausedPass(p.Pids); quick && s.only == nil && !mayFitPause(predicted+r.walkCost, limit, r.exceededLimit) {
 		stop()
@@ -342,7 +346,7 @@ func (b *limitedWriter) Write(p []byte) (int, error) {
 func freeSpace(f *os.File) (size, inodes int64, err error) {
 	var vol unix.Statfs_t
 	err = unix.Fstatfs(int(f.Fd()), &vol)
-	if inodes = int64(min(vol.Ffree, maxSize)); vol.Files == 0 { // no fixed number
+	if inodes = int64(min(vol.Ffree, maxSize)); vol.Files == 0 { // the file system has no fixed number of inodes
 		inodes = maxSize
 	}
 	return int64(vol.Bavail) * int64(vol.Bsize), inodes, err //nolint:unconvert // its type depends on the processor

@@ -20,49 +20,50 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// scanPass is one pass over the home's tree. It emits the ops that make the holder's tree equal
-// to what it reads, and records their result in the ledger.
+// scanPass is one pass over the source tree. It emits the ops that make the mirror equal to what it reads, and records their
+// result in the ledger.
 type scanPass struct {
 	*round
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
-	only   pathSubset // nil: a full pass
+	only   pathSubset // the paths to visit; nil means the whole tree
 	isLast bool       // the final pass of the round: no program writes
-	paused bool       // writers wait for this pass
-	begun  int64      // nanoseconds
+	paused bool       // the writers are paused during this pass
+	begun  int64      // start of the pass, in Unix nanoseconds
 
-	opCount       int                       // emitted
-	deferred      int                       // entries that are left to the last pass
-	bytes         int64                     // of the tree, on the disk
-	liveOnlyTime  time.Duration             // spent on work that a paused pass does not do
-	fileTime      time.Duration             // spent on files that were not current
-	postponedTime time.Duration             // time that a paused pass will need for the busy files that this pass has skipped
-	toClone       int                       // busy files that are left to be cloned
-	visited       int                       // entries
-	mainNames     map[inode]primaryHardLink // of hard-linked files; the overflow is in the ledger's bNames
+	opCount       int                       // number of ops emitted
+	deferred      int                       // number of entries that are left to the last pass
+	bytes         int64                     // disk space of the files visited so far
+	liveOnlyTime  time.Duration             // time spent on work that a pass with paused writers would not do
+	fileTime      time.Duration             // time spent on files that were not known to be up to date in the mirror
+	postponedTime time.Duration             // predicted pause time for the large, changing files that this pass has skipped
+	toClone       int                       // number of large, changing files that the paused pass will have to clone
+	visited       int                       // number of entries visited
+	mainNames     map[inode]primaryHardLink // primary path of each hard-linked inode; overflows into the ledger's bucket bNames
 	namesSize     int
-	clones        []sourceFile // to be compared after the pause
+	clones        []sourceFile // copy-on-write clones of files, to be compared after the pause
 }
 
 type inode struct{ dev, ino uint64 }
 
-// primaryHardLink is the one path of a hard-linked file through which its content is written, with the ID of the holder's file.
+// primaryHardLink is the one path of a hard-linked file through which its content is written, with the ledger ID of the
+// mirror's file.
 type primaryHardLink struct {
 	id   uint64
 	path string
 }
 
-// maxNames bounds the bytes of scanPass.mainNames.
+// maxNames limits the memory, in bytes, for the paths of hard-linked files in scanPass.mainNames.
 const maxNames = 4 << 20
 
-// scanEntry is a directory entry at the home, with the ledger's entry for its path.
+// scanEntry is a directory entry of the source tree, with the ledger's record of what the mirror has at that path.
 type scanEntry struct {
-	dir  int // descriptor
+	dir  int // descriptor of the parent directory
 	name string
 	path string
 	key  []byte
 	old  ledgerRecord
-	only pathSubset // of a directory
+	only pathSubset // children to visit, if the entry is a directory; nil means all
 }
 
 func (s *scanPass) run() error {
@@ -104,8 +105,8 @@ func (s *scanPass) deferToLastPass(p scanEntry) {
 	s.watch.revisit(p.path)
 }
 
-// eachName calls f with the names in a directory.
-func eachName(dir *os.File, f func(name string) error) error {
+// eachNameInDir calls f with the names in a directory.
+func eachNameInDir(dir *os.File, f func(name string) error) error {
 	for {
 		names, err := dir.Readdirnames(4 * pathsPerTxn)
 		slices.Sort(names)
@@ -129,7 +130,7 @@ func openAt(dir int, name string, flags int) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, 0) // or package os tries to poll it
+	_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, 0) // clear O_NONBLOCK, or package os would try to poll the file
 	return os.NewFile(uintptr(fd), name), nil
 }
 
@@ -149,7 +150,7 @@ func (t *sourceTree) changedRecently(a attr, now time.Time) bool {
 // fileClock returns the time by the clock that stamps files. It lags behind time.Now.
 func fileClock() time.Time {
 	var ts unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &ts) // without it, all files count as recent
+	_ = unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &ts) // on failure the time is 1970, so all files count as recently changed
 	return time.Unix(ts.Unix())
 }
 
@@ -162,8 +163,9 @@ func (s *scanPass) checkUnchanged(p scanEntry, before, after attr) error {
 	return nil
 }
 
-// handleOpenError fails the last pass if an entry cannot be opened. A live pass defers the entry whatever the error is: a
-// writer may have removed it, replaced it by another type, changed its mode or leased it.
+// handleOpenError handles an entry that cannot be opened. In the last pass that is an error. Earlier passes leave the entry
+// to the last pass, whatever the cause: a running writer may have removed it, replaced it by another type, changed its mode
+// or taken a file lease on it.
 func (s *scanPass) handleOpenError(p scanEntry, err error) error {
 	if !s.isLast {
 		s.deferToLastPass(p)
@@ -196,7 +198,7 @@ func (s *scanPass) visitEntry(p scanEntry) error {
 
 	switch {
 	case err != nil || a.Kind == kindOther:
-		return s.removeAtHolder(&p)
+		return s.removeFromMirror(&p)
 	case len(p.path) >= unix.PathMax:
 		return s.handleOpenError(p, unix.ENAMETOOLONG)
 	case a.Kind == kindDir:
@@ -210,8 +212,8 @@ func (s *scanPass) visitEntry(p scanEntry) error {
 	return err
 }
 
-// removeAtHolder removes the holder's entry at p, if it has one.
-func (s *scanPass) removeAtHolder(p *scanEntry) error {
+// removeFromMirror emits the op that removes p from the mirror, if the mirror has that entry, and updates the ledger.
+func (s *scanPass) removeFromMirror(p *scanEntry) error {
 	if p.old.Kind == kindEnd {
 		return nil
 	}
@@ -225,10 +227,10 @@ func (s *scanPass) removeAtHolder(p *scanEntry) error {
 // metadataOp returns the op that sets metadata, and the ledger's entry for it.
 func (s *scanPass) metadataOp(k opKind, a attr, x []xattr, target []byte) (op, ledgerRecord) {
 	o := op{Kind: k, Attr: attr{Mode: a.Mode, Mtime: a.Mtime, UID: a.UID, GID: a.GID}, Xattrs: x, Target: target}
-	return o, ledgerRecord{Kind: a.Kind, Meta: metaSum(s.hasher.key, a, x, target), UID: a.UID, GID: a.GID}
+	return o, ledgerRecord{Kind: a.Kind, Meta: metadataChecksum(s.hasher.key, a, x, target), UID: a.UID, GID: a.GID}
 }
 
-func metaSum(key []byte, a attr, x []xattr, target []byte) []byte {
+func metadataChecksum(key []byte, a attr, x []xattr, target []byte) []byte {
 	b := make([]byte, 0, 64)
 	for _, n := range []uint64{uint64(a.Mode), uint64(a.Mtime), uint64(a.Size), a.UID, a.GID} {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -255,7 +257,7 @@ func (s *scanPass) visitDir(p scanEntry) error {
 
 	ops, deferred, fd := s.opCount, s.deferred, int(dir.Fd())
 	if p.old.Kind != kindDir {
-		if err := s.removeAtHolder(&p); err != nil {
+		if err := s.removeFromMirror(&p); err != nil {
 			return err
 		}
 		if err := s.emit(op{Kind: opDir, Path: []byte(p.path)}); err != nil {
@@ -285,7 +287,7 @@ func (s *scanPass) visitDir(p scanEntry) error {
 	if e.ID = p.old.ID; (current || !quick) && !s.tree.changedRecently(a, now) && s.deferred == deferred {
 		e.Have = a.changeStamp()
 	}
-	s.ledger.setInode(p, e, a.Ino)
+	s.ledger.setEntryAndIndexInode(p, e, a.Ino)
 	if s.opCount == ops && bytes.Equal(e.Meta, p.old.Meta) {
 		return nil
 	}
@@ -293,7 +295,8 @@ func (s *scanPass) visitDir(p scanEntry) error {
 	return s.emit(o)
 }
 
-// visitAllChildren visits the entries that the holder has, and lists the directory only if it is not current.
+// visitAllChildren visits the entries of a directory that the mirror already has. Unless the directory is known to be
+// unchanged (current), it also lists the directory to find new entries.
 func (s *scanPass) visitAllChildren(dir *os.File, p scanEntry, current bool) error {
 	fd, id := int(dir.Fd()), p.old.ID
 	err := s.ledger.eachChild(id, func(c namedEntry) error {
@@ -302,7 +305,7 @@ func (s *scanPass) visitAllChildren(dir *os.File, p scanEntry, current bool) err
 	if err != nil || current {
 		return err
 	}
-	return eachName(dir, func(name string) error {
+	return eachNameInDir(dir, func(name string) error {
 		if key := entryKey(id, name); s.ledger.get(bHeld, key) == nil {
 			return s.visit(scanEntry{fd, name, path.Join(p.path, name), key, ledgerRecord{}, nil})
 		}
@@ -313,7 +316,7 @@ func (s *scanPass) visitAllChildren(dir *os.File, p scanEntry, current bool) err
 // recordInode records the inode number of an entry that is otherwise unchanged.
 func (s *scanPass) recordInode(p scanEntry, a attr) {
 	if p.old.Ino != a.Ino {
-		s.ledger.setInode(p, p.old, a.Ino)
+		s.ledger.setEntryAndIndexInode(p, p.old, a.Ino)
 	}
 }
 
@@ -332,10 +335,10 @@ func (s *scanPass) visitSymlink(p scanEntry) error {
 		return nil
 	}
 
-	if err := s.removeAtHolder(&p); err != nil {
+	if err := s.removeFromMirror(&p); err != nil {
 		return err
 	}
-	s.ledger.setInode(p, e, l.Attr.Ino)
+	s.ledger.setEntryAndIndexInode(p, e, l.Attr.Ino)
 	o.Path = []byte(p.path)
 	return s.emit(o)
 }
@@ -365,15 +368,15 @@ func (s *scanPass) visitHardLinked(p scanEntry, a attr) error {
 		return nil
 	}
 
-	if err := s.removeAtHolder(&p); err != nil {
+	if err := s.removeFromMirror(&p); err != nil {
 		return err
 	}
 	s.ledger.setEntry(p.key, ledgerRecord{Kind: kindOther, ID: main.id, Primary: []byte(main.path)})
 	return s.emit(op{Kind: opLink, Path: []byte(p.path), Target: []byte(main.path)})
 }
 
-// isStillPrimaryLink reports whether the path to which e is linked is still the same file on the holder, and has the inode node
-// at the home. Keeping that path saves sending the content again.
+// isStillPrimaryLink reports whether e.Primary, the path to which e is hard-linked, is still valid: it must be the same file
+// in the mirror, and have the given inode on the source host. Keeping that path saves sending the content again.
 func (s *scanPass) isStillPrimaryLink(e ledgerRecord, node inode) bool {
 	if e.Primary == nil {
 		return false

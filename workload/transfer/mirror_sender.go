@@ -20,25 +20,25 @@ import (
 
 // SenderConfig configures a Sender.
 type SenderConfig struct {
-	// Dir is the tree. It is only read.
+	// Dir is the directory tree to mirror. It is only read.
 	Dir string
-	// Work is a directory for this Sender alone, outside of Dir and on the same file system.
-	// It may be removed between rounds; the holder then lists its tree once.
+	// Work is a directory for this Sender's ledger and temporary files, outside of Dir and on the same file system. Nothing
+	// else may use it. It may be removed between rounds; the mirror's host then has to list its files once.
 	Work string
 }
 
-// Capture says how one round gets a consistent state.
+// Capture configures how one mirror update takes a consistent snapshot of the tree.
 type Capture struct {
-	// MaxPause bounds the pause. Default: 1 s.
+	// MaxPause limits how long the writers are paused. Default: 1 s.
 	MaxPause time.Duration
 	// Pause stops all writers for at most limit. The returned Resume is called once, from any goroutine, and its error fails
 	// the round. A nil Pause means that no program writes.
 	Pause func(ctx context.Context, limit time.Duration) (workload.Pause, error)
-	// AwaitOthers is set if the rounds of several trees capture one instant. Each round calls it after its first pass with
-	// whether that has found changes, and it returns when all have done so. It reports whether any round has said true. In
-	// that case each round calls it once more, with whether it calls Pause next.
+	// AwaitOthers is a barrier for the rounds of several trees that are captured at one instant; otherwise it is nil. It
+	// returns when all rounds have called it, and reports whether any passed true. Each round calls it after its first pass,
+	// with true if it found changes. If any did, each round calls it once more, with true if it calls Pause next.
 	AwaitOthers func(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error)
-	// Serial is passed to the holder, which returns it as MirrorState.Serial.
+	// Serial is passed to the mirror's host, where it appears as MirrorState.Serial.
 	Serial uint64
 	// Label names the state of the tree before the round. If the round finds changes, Relabel names the
 	// state that it has captured, after the pause. Relabel may be nil.
@@ -48,7 +48,8 @@ type Capture struct {
 	MayBeEmpty bool
 }
 
-// Sender serves the rounds of one holder's Mirror. It keeps no file open between rounds.
+// Sender runs on the source host, and serves the updates of one Mirror on another host. It keeps no file open between
+// updates.
 type Sender struct {
 	cfg         SenderConfig
 	boot        string
@@ -57,17 +58,17 @@ type Sender struct {
 	maxWrites   int
 	auditSize   int64
 	watchFrom   int
-	bytesRead   atomic.Int64 // bytes of file content, in all rounds
-	totalBytes  atomic.Int64 // bytes of the tree in the last pass
+	bytesRead   atomic.Int64 // bytes of file content read, in all rounds
+	totalBytes  atomic.Int64 // disk space of the tree's files, as last measured
 
 	serving          sync.Mutex    // held during a round; it guards the fields down to mu
 	emptiedMidRound  []string      // the volumes that were emptied in the middle of a failed round
-	exceededLimit    time.Duration // the limit that the last pause has exceeded; 0: it has not
-	entryCount       int           // of the tree, in the last full pass
-	lastCompareTimes compareTimes  // of the previous round, if that succeeded
+	exceededLimit    time.Duration // pause limit that the last pause has exceeded; 0 if it stayed within its limit
+	entryCount       int           // number of entries in the tree at the last full pass
+	lastCompareTimes compareTimes  // compare times of busy files in the previous round; nil if that round failed
 
 	mu     sync.Mutex
-	cancel context.CancelCauseFunc // of the newest request
+	cancel context.CancelCauseFunc // cancels the newest request
 	closed bool
 }
 
@@ -99,9 +100,9 @@ func (s *Sender) Close() error {
 	return nil
 }
 
-// Serve answers one request of Mirror.Round. The caller must authorize the request, and must bound neither the size of its
-// body nor its duration. A new request cancels a running round, because the holder has given up on that round. Serve
-// reports whether it has sent a whole round.
+// Serve answers one request of Mirror.Round. The caller must authorize the request, and must limit neither the size of its
+// body nor its duration. A new request cancels a running round, because the mirror's host has given up on that round. Serve
+// reports whether it has sent a complete round.
 func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) (sent bool) {
 	if r.Method != http.MethodPost {
 		http.Error(w, "a round of a mirror is a POST", http.StatusMethodNotAllowed)
@@ -125,7 +126,7 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) (sent 
 	}
 
 	control := http.NewResponseController(w)
-	defer onCancel(ctx, func() { // a holder that has vanished must not block the next one
+	defer onCancel(ctx, func() { // a request whose client has vanished must not block the next request
 		_ = control.SetReadDeadline(time.Now())
 		_ = control.SetWriteDeadline(time.Now())
 	})()
@@ -165,7 +166,8 @@ func onCancel(ctx context.Context, f func()) (stop func()) {
 	}
 }
 
-// openRequest opens the tree and the ledger, and reads the request. A listing replaces the ledger.
+// openRequest opens the tree and the ledger, and reads the request. If the request has a listing of the mirror's files, the
+// ledger is rebuilt from it.
 func (r *round) openRequest(body io.Reader) (err error) {
 	if r.tree, err = openTree(r.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		return ErrNoSource
@@ -206,8 +208,8 @@ func (r *round) openRequest(body io.Reader) (err error) {
 	return r.ledger.commit()
 }
 
-// listingLoader enters a holder's listing into an empty ledger. The entries have neither stamps nor metadata, so the round
-// reads each file and sends its metadata.
+// listingLoader fills an empty ledger from the listing that the mirror's host has sent. The entries have neither change
+// stamps nor metadata, so the round reads each file and sends its metadata.
 type listingLoader struct {
 	*ledger
 	dirPath string
@@ -218,7 +220,7 @@ type listingLoader struct {
 func (l *listingLoader) add(o op) error {
 	switch {
 	case o.Kind == opSums && l.file != 0:
-		l.setSums(l.file, o.Off, o.Sums)
+		l.setChunkChecksums(l.file, o.Off, o.Sums)
 		return l.err
 	case o.Kind != opListed:
 		return errMalformed

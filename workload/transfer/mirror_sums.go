@@ -31,7 +31,7 @@ const (
 // blockHasher computes the keyed sums of blocks. One goroutine uses it.
 type blockHasher struct {
 	key  []byte
-	bufs [][]byte      // one for each core
+	bufs [][]byte      // one block buffer for each core
 	read *atomic.Int64 // counts the bytes that were read
 }
 

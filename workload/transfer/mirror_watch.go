@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// changeEvent names an inode that may have changed, or an entry of that directory inode if name is set.
+// changeEvent identifies something that may have changed: the inode ino or, if name is set, the entry of that name in the
+// directory ino.
 type changeEvent struct {
 	ino  uint64
 	name string
@@ -30,17 +31,19 @@ type changeWatch struct {
 	drainedAt     time.Time
 	incomplete    bool
 	touched       map[changeEvent]struct{}
-	deferredPaths []string // the paths that a live pass has left to the next one, with all below them
+	deferredPaths []string // paths that the next pass must visit, with everything below them
 }
 
 const (
 	// maxTouched bounds the changed inodes and the deferred paths of a changeWatch. Beyond it the watch is incomplete.
 	maxTouched = 1 << 16
-	// drainEvery is long enough for the kernel to merge the events of a busy file.
+	// drainEvery is the time between two reads of fanotify events. It is long enough for the kernel to merge the events of a
+	// busy file.
 	drainEvery = 20 * time.Millisecond
 )
 
-// newChangeWatch returns nil without CAP_SYS_ADMIN, before Linux 5.9, and on a file system of another type.
+// newChangeWatch starts a fanotify watch on the file system of top. It returns nil without CAP_SYS_ADMIN, before Linux 5.9,
+// and on file systems other than ext4, XFS and Btrfs.
 func newChangeWatch(top *os.File) *changeWatch {
 	var vol unix.Statfs_t
 	var st unix.Stat_t
@@ -112,7 +115,7 @@ func (w *changeWatch) drain() {
 		case errors.Is(err, unix.EAGAIN):
 		case err != nil || !parseEvents(w.buf[:n], w.add):
 			w.incomplete = true
-		case n > len(w.buf)/2: // less means that the queue was empty
+		case n > len(w.buf)/2: // more events may be queued; a shorter read means that the queue is empty
 			continue
 		}
 		w.drainedAt = time.Now()

@@ -17,64 +17,67 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PauseError means that the last pass of a round does not fit into the pause.
+// PauseError means that a mirror update would have to pause the writers for longer than the limit.
 type PauseError struct {
 	Limit  time.Duration
-	Needed time.Duration // an estimate, or the time after which the pass was stopped
+	Needed time.Duration // estimated length of the pause, or the time after which the scan was stopped
 }
 
 func (e *PauseError) Error() string {
 	return fmt.Sprintf("the last pass needs a pause of %v or more, and the limit is %v", e.Needed.Round(time.Millisecond), e.Limit)
 }
 
-// EmptiedError means that a volume has entries in the mirror, and is empty or missing at the home.
+// EmptiedError means that a volume has entries in the mirror, but is empty or missing on the source host.
 type EmptiedError struct{ Volume string }
 
 func (e *EmptiedError) Error() string {
 	return fmt.Sprintf("the volume %q is empty or missing, and its mirror is not; the mirror is kept", e.Volume)
 }
 
-// ErrHomeFull means that the home lacks the disk space for the temporary files of a round.
+// ErrHomeFull means that the source host (the copy's home) lacks the disk space for the temporary files of a mirror update.
 var ErrHomeFull = errors.New("the home has no room to set changed blocks aside; free some")
 
-// ErrAtHome wraps an error that the home reports during a round, unless the error has a type of its own.
+// ErrAtHome wraps an error that the source host (the copy's home) reports during a mirror update, unless the error has a
+// type of its own.
 var ErrAtHome = errors.New("at the home")
 
-// NoRoom reports whether an error of the home comes from a full disk. It also searches the error's text, because bbolt does
-// not wrap the kernel's errors.
+// NoRoom reports whether an error of a mirror's source host comes from a full disk. It also searches the error's text,
+// because bbolt does not wrap the kernel's errors.
 func NoRoom(err error) bool {
 	return errors.Is(err, ErrHomeFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
 }
 
-// HeaderLabel is the HTTP header with the label of a state: the holder's label in a request, and the home's in the response.
+// HeaderLabel is the HTTP header that names a state of the data (see Capture.Label). A request has the label of the mirror's
+// snapshot, and the response has that of the source tree.
 const HeaderLabel = "Ganglion-Label"
 
-// HeaderAudit is the HTTP header that marks a request as an audit, which only reads a part of the home's ledger.
+// HeaderAudit is the HTTP header that marks a request as an audit, which only fetches the checksums that a part of the
+// mirror should have.
 const HeaderAudit = "Ganglion-Audit"
 
 // opKind is the type of an op. The numbers are stored in journals.
 type opKind uint8
 
 const (
-	// Changes of the tree. Each has the same result when it is applied again.
-	opRemove  opKind = iota + 1 // Path and all below it
-	opDir                       // Path is a directory
-	opSymlink                   // Path is a symbolic link to Target, with the owner of Attr
-	opFile                      // Path is a file of N bytes, a new one if Fresh; it becomes the open file
-	opData                      // the N bytes after this message go to Off of the open file
-	opHole                      // N bytes from Off of the open file are zero
+	// These ops change the mirror's tree. Each is idempotent.
+	opRemove  opKind = iota + 1 // remove Path and everything below it
+	opDir                       // make Path a directory
+	opSymlink                   // make Path a symbolic link to Target, with the owner in Attr
+	opFile                      // open the file Path for the next ops and set its size to N; recreate it if Fresh
+	opData                      // write the N bytes that follow this message at offset Off of the open file
+	opHole                      // zero N bytes at offset Off of the open file
 	opClose                     // the open file gets Attr and Xattrs, and is closed
-	opLink                      // Path is a hard link to Target; only in the last pass
+	opLink                      // make Path a hard link to Target; sent only in the last pass
 	opDirMeta                   // the directory Path gets Attr and Xattrs
 
 	opEnd      // the stream is complete, and Sum is its checksum
 	opHello    // begins a request
-	opListed   // the holder has Path with Attr
-	opSums     // the file that was listed last has Sums in chunk number Off
-	opProgress // the home has looked at Off of N bytes
+	opListed   // entry of a listing: the mirror has Path, with the attributes Attr
+	opSums     // Sums has the block checksums of chunk number Off of the file listed last
+	opProgress // progress: the source host has scanned Off bytes out of N
 	opResult   // the round is complete
 	opFail     // the round has failed
-	opExpected // the holder should have Path as Entry says; opSums follow for a file
+	opExpected // in an audit: the mirror's Path should match Entry; opSums follow for a file
 )
 
 // op is one message of the mirror protocol. Requests, responses, spools and journals are all streams of ops.
@@ -94,32 +97,34 @@ type op struct {
 	Fail   *wireError     `cbor:"13,keyasint,omitempty"`
 	Entry  *expectedEntry `cbor:"14,keyasint,omitempty"`
 
-	data []byte // of opData; a reader reuses it
+	data []byte // payload of an opData; readOps reuses the buffer for the next op
 }
 
 // changesTree reports whether o changes the tree.
 func (o *op) changesTree() bool { return o.Kind < opEnd }
 
-// isLinkOrDirMeta reports whether o is applied after all content is in place.
+// isLinkOrDirMeta reports whether o makes a hard link or sets a directory's metadata. Such ops are applied after all content
+// is in place.
 func (o *op) isLinkOrDirMeta() bool { return o.Kind == opLink || o.Kind == opDirMeta }
 
-// helloMessage is the first message of a holder's request for a round or an audit.
+// helloMessage is the first message of the request with which a mirror's host asks for an update or an audit.
 type helloMessage struct {
-	Token []byte `cbor:"1,keyasint,omitempty"` // of the holder's last whole state
-	// Key is set if a listing of the holder's tree follows. It is the key of the sums.
+	Token []byte `cbor:"1,keyasint,omitempty"` // identifies the mirror's latest complete snapshot
+	// Key is the hash key of the block checksums. A request has it only if a listing of the mirror's files follows.
 	Key     []byte        `cbor:"2,keyasint,omitempty"`
 	Volumes [][]byte      `cbor:"3,keyasint,omitempty"` // directories that must not become empty
 	Stall   time.Duration `cbor:"4,keyasint,omitempty"`
-	// Partial means that the holder understands roundResult.Emptied, so a round may skip emptied volumes.
+	// Partial means that the mirror's host understands roundResult.Emptied, so a round may skip emptied volumes.
 	Partial bool `cbor:"5,keyasint,omitempty"`
-	// Audit asks for a part of the ledger instead of a round. In the response it is the cursor of the next part.
+	// Audit, if set, asks for the expected entries from this cursor on, instead of a mirror update. In the response it is
+	// the cursor of the next part.
 	Audit *AuditCursor `cbor:"6,keyasint,omitempty"`
 }
 
 // roundResult describes the mirror state that a round produces.
 type roundResult struct {
 	Token   []byte        `cbor:"1,keyasint"`
-	Taken   int64         `cbor:"2,keyasint"` // nanoseconds
+	Taken   int64         `cbor:"2,keyasint"` // time of the snapshot, in Unix nanoseconds
 	Serial  uint64        `cbor:"3,keyasint,omitempty"`
 	Bytes   int64         `cbor:"4,keyasint,omitempty"`
 	Pause   time.Duration `cbor:"5,keyasint,omitempty"`
@@ -127,10 +132,11 @@ type roundResult struct {
 	Emptied string        `cbor:"7,keyasint,omitempty"`
 }
 
-// errUnknownToken makes the holder ask again, with a listing.
+// errUnknownToken means that the source host does not know the mirror's state. The mirror's host then asks again, with a
+// listing of its files.
 var errUnknownToken = errors.New("the home does not know the state of the mirror")
 
-// wireError carries an error of the home to the holder.
+// wireError carries an error from the source host to the mirror's host.
 type wireError struct {
 	Why     string        `cbor:"1,keyasint"`
 	Unknown bool          `cbor:"2,keyasint,omitempty"`
@@ -201,7 +207,7 @@ func (w *opWriter) send(o op) error {
 	return nil
 }
 
-// errMalformed means that a stream breaks the rules of ops.
+// errMalformed means that a stream of ops violates the mirror protocol.
 var errMalformed = errors.New("malformed stream")
 
 // readOps calls f with each op of a stream before opEnd. It passes on only valid ops,
@@ -209,7 +215,7 @@ var errMalformed = errors.New("malformed stream")
 func readOps(r io.Reader, f func(op) error) error {
 	in, data := newDecoder(r), make([]byte, blockSize)
 	var sum uint32
-	size := int64(-1) // of the open file
+	size := int64(-1) // size of the file that opFile has opened; -1 if none is open
 	for {
 		var o op
 		if err := in.next(&o); err != nil {
@@ -298,7 +304,8 @@ func (o *op) isValid(size int64) bool {
 
 const maxToken = 64
 
-// isValidLabel reports whether a label fits into a header.
+// isValidLabel reports whether a snapshot's label can be sent as an HTTP header: at most 2 KiB of printable ASCII without
+// spaces.
 func isValidLabel(label string) bool {
 	return len(label) <= 2<<10 && !strings.ContainsFunc(label, func(r rune) bool { return r <= ' ' || r > '~' })
 }

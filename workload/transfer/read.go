@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stampGranularity is how old the last change of a file must be, so that the next change is sure to alter its timestamps:
-// some file systems count whole seconds, some two.
+// stampGranularity is the coarsest resolution of file timestamps: some file systems count whole seconds, some two. Only if a
+// file's last change is older than this is the next change sure to alter its timestamps.
 const stampGranularity = 2 * time.Second
 
 // serveRead answers a read request with the blocks that differ from the receiver's.
@@ -78,7 +78,7 @@ func (t *sourceTree) readFile(w rangeRequest, out encoder) error {
 	}
 	before := t.toAttr(&st)
 	if before.Kind != kindFile {
-		return unix.ENOTDIR // it was replaced
+		return unix.ENOTDIR // another type of file has replaced the regular file
 	}
 
 	if err := out.send(filePiece{Kind: pieceHead, Attr: &before, Xattrs: readXattrs(int(f.Fd()))}); err != nil {
@@ -124,7 +124,7 @@ func (d *blockDiffer) run() error {
 	for pos := d.Off; pos < end; {
 		if pos >= extent {
 			var data int64
-			data, extent = nextData(d.file, pos, d.size)
+			data, extent = nextDataExtent(d.file, pos, d.size)
 			if data -= data % blockSize; data > pos {
 				if err := d.sendHoles(pos, min(data, end)); err != nil {
 					return err
@@ -154,12 +154,12 @@ func (d *blockDiffer) run() error {
 	return d.flushHole()
 }
 
-// nextData returns the offset of the first data at or after pos, and of the hole that follows it. If the file system cannot
+// nextDataExtent returns the offset of the first data at or after pos, and of the hole that follows it. If the file system cannot
 // report holes, the whole file counts as data.
-func nextData(f *os.File, pos, size int64) (data, hole int64) {
+func nextDataExtent(f *os.File, pos, size int64) (data, hole int64) {
 	data, err := f.Seek(pos, unix.SEEK_DATA)
 	if errors.Is(err, unix.ENXIO) {
-		return size + blockSize, size + blockSize // none until the end
+		return size + blockSize, size + blockSize // no data between pos and the end of the file
 	}
 	if err != nil {
 		return pos, size
@@ -173,7 +173,7 @@ func nextData(f *os.File, pos, size int64) (data, hole int64) {
 
 // sendIfDifferent sends a block if it differs.
 func (d *blockDiffer) sendIfDifferent(pos int64, data []byte) error {
-	sum := sumOf(data)
+	sum := blockChecksum(data)
 	if sum == d.sumAt(pos) {
 		return nil
 	}

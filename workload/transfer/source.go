@@ -22,7 +22,7 @@ import (
 type Source struct {
 	Dir string
 
-	granularity time.Duration // 0: the constant stampGranularity
+	granularity time.Duration // resolution of file timestamps; 0 means stampGranularity
 }
 
 // The two endpoints of a Source, named by the last element of the URL path.
@@ -71,8 +71,8 @@ func (s Source) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // sourceTree is an open directory tree.
 type sourceTree struct {
 	root        *os.Root
-	uid, gid    uint32 // of the top directory
-	volatile    bool   // writes to mapped memory do not change the times of files
+	uid, gid    uint32 // owner of the tree's top directory
+	volatile    bool   // on tmpfs or ramfs, where writes to mapped memory do not change file times
 	granularity time.Duration
 }
 

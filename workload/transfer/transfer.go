@@ -38,7 +38,7 @@ type Config struct {
 	Stall time.Duration
 }
 
-// Data is the name of the tree in Config.Dir.
+// Data is the name of the subdirectory of Config.Dir that holds the transferred files.
 const Data = "data"
 
 // ErrNoSource means that the other host has no such directory.
@@ -72,12 +72,12 @@ type Receiver struct {
 	dest  *destinationTree
 	index *fileIndex
 	buf   []byte
-	flush func(fd int) error // of a file system
+	flush func(fd int) error // flushes the file system that fd is on (syncfs)
 
 	progress byteProgress
 }
 
-// byteProgress counts the bytes of the tree.
+// byteProgress counts how many bytes of a tree have been handled, out of its total size.
 type byteProgress struct{ done, total atomic.Int64 }
 
 // Open creates the tree in cfg.Dir, or resumes an existing one. It makes the
@@ -165,7 +165,7 @@ func (r *Receiver) runPass(ctx context.Context, forget bool) (Result, error) {
 		return Result{}, r.dest.wrapDiskError("begin", err)
 	}
 	p := &receivePass{cfg: &r.cfg, dest: r.dest, index: r.index, buf: r.buf, progress: &r.progress, number: n, Result: Result{Exact: true}}
-	for _, stage := range []func(context.Context) error{p.listTree, p.removeStaleEntries, p.checkFreeSpace, p.fetchChangedEntries, p.finishTree} {
+	for _, stage := range []func(context.Context) error{p.listTree, p.removeStaleEntries, p.checkFreeSpace, p.fetchChangedEntries, p.applyLinksAndDirMetadata} {
 		if err := stage(ctx); err != nil {
 			return p.Result, err
 		}
@@ -186,10 +186,10 @@ type receivePass struct {
 
 	Result
 	number       uint64
-	totalBytes   int64 // bytes on the disk of all files
+	totalBytes   int64 // disk space of all listed files
 	currentBytes int64 // bytes of the files that are up to date
 	neededBytes  int64 // bytes of the files to fetch, less their local size
-	currentFiles int   // files that need no work
+	currentFiles int   // number of files that are already up to date
 }
 
 // checkFreeSpace fails if the disk cannot hold the files to fetch.

@@ -30,8 +30,8 @@ const (
 type entryKind uint8
 
 const (
-	kindEnd   entryKind = iota // no entry: the directory is complete
-	kindGone                   // no entry: the directory was removed
+	kindEnd   entryKind = iota // not a file: marks the end of a directory's listing, or a missing entry
+	kindGone                   // not a file: the directory to list was removed
 	kindFile                   // a regular file
 	kindDir                    // a directory
 	kindLink                   // a symbolic link
@@ -44,7 +44,7 @@ type attr struct {
 	Mode  uint32    `cbor:"2,keyasint,omitempty"` // permissions, setuid, setgid and sticky bit
 	Size  int64     `cbor:"3,keyasint,omitempty"`
 	Used  int64     `cbor:"4,keyasint,omitempty"` // bytes on the disk
-	Mtime int64     `cbor:"5,keyasint,omitempty"` // nanoseconds, by the clock of the host that has it
+	Mtime int64     `cbor:"5,keyasint,omitempty"` // modification time in Unix nanoseconds, by the clock of the file's host
 	Ctime int64     `cbor:"6,keyasint,omitempty"`
 	Dev   uint64    `cbor:"7,keyasint,omitempty"`
 	Ino   uint64    `cbor:"8,keyasint,omitempty"`
@@ -75,24 +75,24 @@ type xattr struct {
 type listedEntry struct {
 	Name   []byte  `cbor:"1,keyasint,omitempty"`
 	Attr   attr    `cbor:"2,keyasint"`
-	Target []byte  `cbor:"3,keyasint,omitempty"` // of a symbolic link
-	Xattrs []xattr `cbor:"4,keyasint,omitempty"` // of a directory
+	Target []byte  `cbor:"3,keyasint,omitempty"` // link target, if the entry is a symbolic link
+	Xattrs []xattr `cbor:"4,keyasint,omitempty"` // extended attributes, if the entry is a directory
 	Why    string  `cbor:"5,keyasint,omitempty"` // why the directory cannot be read
 }
 
 // rangeRequest asks for the blocks of a file that differ from those that the receiving host has.
 type rangeRequest struct {
 	Path  []byte `cbor:"1,keyasint"`
-	Off   int64  `cbor:"2,keyasint,omitempty"` // of the first block
-	Zeros int64  `cbor:"3,keyasint,omitempty"` // bytes from Off on that are zero at the receiver
+	Off   int64  `cbor:"2,keyasint,omitempty"` // file offset of the first requested block
+	Zeros int64  `cbor:"3,keyasint,omitempty"` // length of the run of zeros that the receiver's file has at Off
 	Sums  []byte `cbor:"4,keyasint,omitempty"` // checksums of the receiver's blocks after the zeros
 	Rest  bool   `cbor:"5,keyasint,omitempty"` // send also all that follows, to the end of the file
 }
 
-// rangeEnd returns where the range of w ends, without the rest of the file.
+// rangeEnd returns the file offset at which the range that Zeros and Sums describe ends. It ignores w.Rest.
 func (w rangeRequest) rangeEnd() int64 { return w.Off + w.Zeros + int64(len(w.Sums))/sumSize*blockSize }
 
-// sumAt returns the sum of the block at off as the asking host has it.
+// sumAt returns the checksum of the receiver's block at the offset off.
 func (w rangeRequest) sumAt(off int64) (s [sumSize]byte) {
 	if i := (off - w.Off - w.Zeros) / blockSize * sumSize; off >= w.Off+w.Zeros && i < int64(len(w.Sums)) {
 		copy(s[:], w.Sums[i:])
@@ -109,17 +109,17 @@ func (w rangeRequest) validate() error {
 	return nil
 }
 
-// pieceKind is the type of a piece.
+// pieceKind is the type of a filePiece, one message in the response to a range request.
 type pieceKind uint8
 
 const (
-	pieceHead pieceKind = iota + 1 // the file as it was before it was read
+	pieceHead pieceKind = iota + 1 // first message: the file's attributes before it was read
 	pieceData                      // bytes at an offset
 	pieceHole                      // zeros at an offset
-	pieceTail                      // all was sent
+	pieceTail                      // last message: the whole range was sent
 	pieceGone                      // the file was removed
-	pieceFail                      // it cannot be read
-	pieceWait                      // nothing yet: the host goes on reading
+	pieceFail                      // the file cannot be read
+	pieceWait                      // keepalive: the source host is still reading
 )
 
 // filePiece is one message in the response to a range request. The response is a head, data and holes, and a tail, or else one
@@ -138,8 +138,8 @@ type filePiece struct {
 	Why     string `cbor:"9,keyasint,omitempty"`
 }
 
-// sumOf returns a block's checksum. A block of only zeros has the zero checksum.
-func sumOf(block []byte) (s [sumSize]byte) {
+// blockChecksum returns a block's checksum. A block of only zeros has the zero checksum.
+func blockChecksum(block []byte) (s [sumSize]byte) {
 	if isZero(block) {
 		return s
 	}
@@ -175,7 +175,7 @@ var decodeMode = func() cbor.DecMode {
 // encoder writes messages: their length in four bytes, then CBOR.
 type encoder struct {
 	w          *bufio.Writer
-	flushBelow func() // flushes the writer below w; nil: that one does not buffer
+	flushBelow func() // flushes the writer that w wraps; nil if that writer does not buffer
 }
 
 func newEncoder(w io.Writer) encoder { return encoder{w: bufio.NewWriterSize(w, 2*blockSize)} }
