@@ -20,8 +20,8 @@ type Present struct {
 	Address netip.Prefix
 }
 
-// Lifetime returns the longest address lifetime, in the kernel's whole seconds, that ensures that the address is gone
-// once left has passed. It returns 0 if left is too short for any.
+// Lifetime returns the longest lifetime, in whole seconds, with which the kernel is sure to remove an address within the
+// given time. It returns 0 if that time is too short for any lifetime.
 func Lifetime(left time.Duration) time.Duration {
 	return max((left - Late).Truncate(time.Second), 0)
 }
@@ -52,7 +52,7 @@ func gratuitousARP(op uint16, addr netip.Addr, mac [6]byte) []byte {
 	}
 	ip := addr.As4()
 	b := ethernetHeader(all, mac, etherARP)
-	b = append(b, 0, 1, 8, 0, 6, 4) // of Ethernet, for IPv4
+	b = append(b, 0, 1, 8, 0, 6, 4) // ARP header: hardware type Ethernet, protocol IPv4, address lengths 6 and 4
 	b = binary.BigEndian.AppendUint16(b, op)
 	b = append(append(b, mac[:]...), ip[:]...)
 	return append(append(b, to[:]...), ip[:]...)

@@ -74,8 +74,8 @@ func (Kernel) Watch(ctx context.Context, changed func()) error {
 // containers start and end all the time, that happens to one listing in 500.
 const listTries = 10
 
-// retryInterrupted calls the netlink request ask, and repeats it while its answer is incomplete because something
-// changed meanwhile.
+// retryInterrupted makes a netlink request, and repeats it while the kernel reports that a concurrent change has interrupted
+// the listing.
 func retryInterrupted[T any](ask func() (T, error)) (answer T, err error) {
 	for range listTries {
 		if answer, err = ask(); !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -138,7 +138,7 @@ func (Kernel) Announce(device string, addr netip.Addr) error {
 		return nil
 	}
 
-	sock, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0) // of no protocol: it receives nothing
+	sock, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0) // protocol 0, so that the socket receives nothing
 	if err != nil {
 		return fmt.Errorf("announce %s on %s: open a packet socket: %w", addr, device, err)
 	}
