@@ -138,7 +138,11 @@ func (l *backendConn) receive(r *http.Request) (*http.Response, error) {
 			l.readLimit = math.MaxInt64
 			return resp, nil
 		case r.Body == nil && r.ProtoAtLeast(1, 1): // HTTP/1.0 has no 1xx; and with a body, net/http may itself write "100 Continue"
-			if err := httptrace.ContextClientTrace(r.Context()).Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
+			trace := httptrace.ContextClientTrace(r.Context())
+			if trace == nil { // the trial of an ejected copy has no client
+				continue
+			}
+			if err := trace.Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
 				return nil, err
 			}
 		}

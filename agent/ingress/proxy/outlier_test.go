@@ -70,6 +70,24 @@ func TestOutlierIsLeftOutAndTriedLater(t *testing.T) {
 	})
 }
 
+func TestTrialIgnoresAnInterimResponse(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var m moody
+		hints := func(w http.ResponseWriter, req *http.Request) {
+			w.WriteHeader(http.StatusEarlyHints)
+			m.serve(w, req)
+		}
+		r.SetTable(web(r.copy("v1", hints), r.copy("v1", says("ok"))))
+		m.fails.Store(true)
+		r.failures(10*time.Second, get)
+
+		m.fails.Store(false)
+		if n := r.failures(time.Minute, get); n != 0 || m.asked.Load() < 20 {
+			t.Errorf("%d requests have failed, and the copy has got %d", n, m.asked.Load())
+		}
+	})
+}
+
 func TestCopyThatHangsIsLeftOut(t *testing.T) {
 	withMoody(t, "v1", func(t *testing.T, r *rig, m, _ *moody) {
 		r.failures(5*time.Second, get)
