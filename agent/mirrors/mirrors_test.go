@@ -245,6 +245,19 @@ func TestLastRoundFollowsEachStop(t *testing.T) {
 	}
 }
 
+func TestFailedLastRoundDoesNotCountAsSent(t *testing.T) {
+	p := newPair(t)
+	p.home.Rests(func(workload.CopyID) (uint64, bool) { return 1, true })
+	serve, err := p.home.Serve(topology.Holder{Host: "holder", ID: 7}, db)
+	p.must(err)
+
+	answer := httptest.NewRecorder()
+	serve.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/", nil)) // the holder's request is cut off
+	if answer.Code == http.StatusOK || p.home.Sent() {
+		t.Errorf("status %d; the home may shut down: %t", answer.Code, p.home.Sent())
+	}
+}
+
 func TestOnlyTheOrderedHolderIsServed(t *testing.T) {
 	p := newPair(t)
 	for _, holder := range []topology.Holder{{Host: "other", ID: 7}, {Host: "holder", ID: 6}} {

@@ -84,8 +84,7 @@ func (k *Keeper) serveRound(w http.ResponseWriter, r *http.Request, o topology.M
 		return nil
 	}
 
-	sender.Serve(w, r, c)
-	if r.Header.Get(transfer.HeaderAudit) == "" {
+	if sender.Serve(w, r, c) && r.Header.Get(transfer.HeaderAudit) == "" {
 		k.markSentToMirror(o.Copy, begun)
 	}
 	return nil
