@@ -86,7 +86,7 @@ func eventAspect(e Event) string {
 		if isAppOperationEvent(e) {
 			return "operation"
 		}
-	case "app.placed", "app.unplaced", "app.moved", "host.joined", "host.left", "host.draining", "host.drained", "host.removed":
+	case "app.placed", "app.unplaced", "app.moved", "host.joined", "host.left", "host.draining", "host.drained", "host.undrained", "host.removed":
 		return "place"
 	}
 	return "state"

@@ -3,6 +3,7 @@ package events
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -179,5 +180,15 @@ func TestInquiryOfARecorder(t *testing.T) {
 	}
 	if got := q.Heard(); len(got) != 2 || got[0].ID != ids[1] || got[1].ID != ids[3] {
 		t.Errorf("heard %+v", got)
+	}
+}
+
+func TestUndrainReplacesTheDrainInAnExplanation(t *testing.T) {
+	told := tale(t, `
+		drained   - h1 10 host/h2 drained
+		failed    - h1 11 host/h2 failed
+		undrained - h1 12 host/h2 undrained`)
+	if got := strings.Fields(ask(told, "host/h2")); slices.Contains(got, "drained") || !slices.Contains(got, "undrained") {
+		t.Errorf("got %q", got)
 	}
 }
