@@ -46,7 +46,7 @@ var phrases = map[string]string{
 	"app.fenced":          "${it} was stopped on ${here} because its lease ended",
 	"app.needs_human":     "${it} on ${here} needs a person",
 	"app.selected":        "${it} on ${here} is selected for port ${port}",
-	"app.deselected":      "${it} on ${here} is no longer selected for port ${port}: ${error}",
+	"app.deselected":      "${it} on ${here} is no longer selected for port ${port}",
 	"app.after_timeout":   "${it} starts on ${here} without waiting longer for ${apps}",
 	"app.files_kept":      "${it} keeps its own ${files} in the volume ${volume}, although the source has changed",
 	"app.data_removed":    "The data of ${it} was set aside in ${path} on ${here}",

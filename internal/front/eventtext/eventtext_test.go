@@ -32,3 +32,15 @@ func TestEndOfARunNamesNoHost(t *testing.T) {
 		t.Errorf("%+v", text)
 	}
 }
+
+func TestNoSentenceRepeatsItsCause(t *testing.T) {
+	for _, kind := range events.Catalogue() {
+		for _, field := range []string{"reason", "error"} {
+			e := events.Event{Source: "/hosts/h1", Type: events.TypePrefix + kind.Type, Subject: "area/name"}
+			e.Data, _ = json.Marshal(map[string]string{field: "the cause"})
+			if text := Of(e).Sentence; strings.Count(text, "the cause") != 1 {
+				t.Errorf("%s: %s", kind.Type, text)
+			}
+		}
+	}
+}
