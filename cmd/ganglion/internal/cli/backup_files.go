@@ -54,7 +54,7 @@ func listBackupFilesCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "files APP[/COPY][:PATH]", Short: "List the files in a backup", Args: checkArgs(cobra.ExactArgs(1)),
 		Long: `Lists all files of the last backup, or those below PATH. The paths are those that
-backup cp takes. With --format json each line is one file. Only those who may use exec
+backup cp takes. With -o json each line is one file. Only those who may use exec
 may use this command.`,
 		Example: "  ganglion backup files photos\n  ganglion backup files photos:data/2026 --at 48h",
 	}

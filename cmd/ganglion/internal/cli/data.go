@@ -96,7 +96,7 @@ func appDataSizeText(d topology.AppData) string {
 func bytesText(n int64) string {
 	size, unit := float64(n), "B"
 	for _, next := range []string{"kB", "MB", "GB", "TB"} {
-		if size < 1000 {
+		if size < 999.5 { // three digits would round anything larger to 1e+03
 			break
 		}
 		size, unit = size/1000, next

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -161,7 +162,9 @@ func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
 	}
 
 	for _, cp := range plan.Copies {
-		switch {
+		switch app, _, _ := strings.Cut(cp.Copy, "/"); {
+		case slices.Contains(plan.Clusters, app):
+			fmt.Fprintf(c.out, "%s will wait: the dump of %s needs a running cluster, so you restore it afterwards\n", cp.Copy, app)
 		case cp.Target == "":
 			fmt.Fprintf(c.out, "%s has no backup, and will wait\n", cp.Copy)
 		case cp.Taken.IsZero():
