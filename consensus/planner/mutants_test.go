@@ -64,7 +64,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "copies without a place are waited for", File: "consensus/planner/disruption_budget.go", Old: "c.isStoppedByUser() || c.noPlaceReason != \"\" ||", New: "c.isStoppedByUser() ||"},
 	{Name: "hosts that are lost with a version do not count", File: "consensus/planner/noplace.go", Old: "len(c.app.lostOnTrial) < 2 && !failed", New: "true || !failed"},
 	{Name: "a drain stops what could move", File: "consensus/planner/drain.go", Old: "case why == \"\" || held ||", New: "case held ||"},
-	{Name: "a copy leaves its data", File: "consensus/planner/home.go", Old: "{ return n.home == nil || n.home.IsOn(h.Host) }", New: "{ return true }"},
+	{Name: "a copy leaves its data", File: "consensus/planner/home.go", Old: "return n.home == nil || n.home.IsOn(h.Host)", New: "return true"},
 	{Name: "data is complete while its copy runs", File: "consensus/planner/home.go", Old: "case !c.isConfirmedStopped() && !(lost && ready) || c.mayRunUnderLease():", New: "case c.mayRunUnderLease():"},
 	{Name: "a copy does not wait for its data", File: "consensus/planner/home.go", Old: "ready := x.Empty || x.Final && got.Done", New: "ready := x.Empty || x.Final"},
 	{Name: "done when one copy is", File: "consensus/planner/rollout.go", Old: "if t := a.countDisruptions(); t.unhealthy > 0 || t.leaving > 0 || t.exposed > 0 {", New: "if t := a.countDisruptions(); t.outdated > 0 {"},
