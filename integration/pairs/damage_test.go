@@ -56,11 +56,17 @@ var damages = []step{
 func (h *history) damageMirror(on subject) (holder string) {
 	for _, host := range hosts {
 		for _, path := range h.glob(host, ".data/*/mirrors", strings.ReplaceAll(on.copy, "/", ".")+".*", "data/volumes/*/*"+ledger.SealSuffix) {
+			replace := on.coin()
+			// A move compares the mirror once. Later damage is like damage to the live volume, which the mesh cannot detect.
+			if moving := h.dataOf(on.copy).Moving; moving != nil && moving.To == host {
+				return host
+			}
+
 			h.say("fault: damage in the mirror of %s on %s", on.copy, host)
 			if h.damaged.IsZero() {
 				h.damaged = time.Now()
 			}
-			if os.Remove(path); on.coin() {
+			if os.Remove(path); replace {
 				os.WriteFile(path, []byte(strings.ToUpper(ledger.Seal)), 0o644)
 			}
 			return host
