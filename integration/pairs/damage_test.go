@@ -132,7 +132,7 @@ func (h *history) checkTarget() (chore api.BackupChore, err error) {
 		if slices.Contains(after, s) {
 			continue
 		}
-		if strings.HasPrefix(s.Lineage, otherMesh+":") {
+		if s.MeshID == otherMesh { // not by lineage, which this mesh inherits if it restores such a backup
 			h.t.Errorf("keep has removed backup %s of another mesh", s.ID)
 		}
 		for _, n := range h.saved[s.ID] {
