@@ -2,6 +2,8 @@ package pairs
 
 import (
 	"context"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 )
 
 var keptOperations = []step{
@@ -19,7 +22,7 @@ var keptOperations = []step{
 	}},
 	{1, []string{"DELETE /v1/kept/{id}"}, func(h *history, on subject) {
 		if list := h.kept(on.copy); len(list) > 0 {
-			h.clearKept(pick(on.rng, list).ID)
+			h.clearKept(pick(on.rng, list))
 		}
 	}},
 }
@@ -42,10 +45,32 @@ func (h *history) restoreKept(copy, id string) error {
 	return errOf(h.recover(copy, api.RecoverRequest{Kept: id}))
 }
 
-func (h *history) clearKept(id string) error {
+func (h *history) clearKept(k topology.KeptData) {
 	h.checkKept()
 	defer h.excuseErased()
-	return h.command("volume clear "+id, func(ctx context.Context, c *client.Client) error { return c.DeleteKept(ctx, id) })
+	err := h.command("volume clear "+k.ID, func(ctx context.Context, c *client.Client) error { return c.DeleteKept(ctx, k.ID) })
+	if api.CodeOf(err) != api.CodeUnknown {
+		return
+	}
+
+	// The request may still arrive when a partition ends.
+	for _, path := range h.ledgersOfKept(k) {
+		for _, n := range readLedger(path) {
+			h.erased[n] = true
+		}
+	}
+}
+
+// ledgersOfKept returns the paths of the ledgers in kept data. It finds that directory by the time of its last write.
+func (h *history) ledgersOfKept(k topology.KeptData) (paths []string) {
+	filepath.Walk(h.world.dataDir(k.Host), func(path string, info fs.FileInfo, err error) error {
+		if dir, _, inVolume := strings.Cut(path, "/volumes/"); err == nil && inVolume && info.ModTime().Equal(k.Written) {
+			paths, _ = filepath.Glob(filepath.Join(dir, "volumes", "*", "*"+ledger.Suffix))
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return paths
 }
 
 func warnsOfTwoWriters(r api.RecoverResponse) bool {
