@@ -171,6 +171,7 @@ type Note struct {
 	Check    string        // name of the failing check, for an unhealthy event
 	Count    int           // consecutive check failures (unhealthy), or restarts in the window (needs_human)
 
+	WhyIsExit bool   // for a needs_human event: Why describes how the program exited
 	Signalled bool   // for a reloaded event: the copy was sent SIGHUP
 	Port      string // the port for which the copy was selected or deselected
 }

@@ -40,7 +40,7 @@ func (s *Supervisor) Memory() Memory {
 		Streak: s.backoff.streak, Restarts: s.backoff.history, Completed: s.completed,
 	}
 	if s.inst == nil {
-		m.RetryAt, m.Why, m.OOM, m.Held = s.retryAt, s.why, s.oom, s.heldByFreeze
+		m.RetryAt, m.Why, m.OOM, m.Held = s.retryAt, s.why.text, s.oom, s.heldByFreeze
 	} else if l := s.inst.Spec.Lease; l != nil {
 		m.Token = l.Token
 	}
@@ -76,7 +76,7 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	// A job that may start only once, and whose run was interrupted, has failed for good.
 	if m.Begun == s.generation && m.Begun != 0 && s.inst == nil && !s.hasCompleted() && (m.Generation != s.generation || !m.GaveUp && !m.Up) {
 		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
-		s.why = "its host or agent went down during the run, and restart.limit = 0 allows no other try"
+		s.why = reason{text: "its host or agent went down during the run, and restart.limit = 0 allows no other try"}
 		s.emitNeedsHuman(now, out)
 		return
 	}
@@ -98,17 +98,17 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	}
 
 	// No instance was adopted: continue from the saved state.
-	s.starts, s.why, s.oom = m.Starts, m.Why, m.OOM
+	s.starts, s.why, s.oom = m.Starts, parseSavedReason(m.Why), m.OOM
 	switch {
 	case s.hasCompleted():
 	case s.gaveUp:
 		s.failure = failureState{state: StateFailed, generationFailed: true}
 	case m.Up && m.Token != 0 && s.want.Stopped == "":
 		out.emit(Note{Kind: NoteFenced, Instance: m.instance(s.want.Version), Exit: Exit{At: now}})
-		s.restartCause, s.exitAt, s.why, s.failure.state = NoteFenced, now, fencedReason, StatePending
+		s.restartCause, s.exitAt, s.why, s.failure.state = NoteFenced, now, reason{text: fencedReason}, StatePending
 	case m.Up && s.want.Stopped == "":
 		out.emit(Note{Kind: NoteExited, Instance: m.instance(s.want.Version), Exit: Exit{At: now}})
-		s.restartCause, s.exitAt, s.why = NoteExited, now, "ended while no agent watched, how is not known"
+		s.restartCause, s.exitAt, s.why = NoteExited, now, exitReason("ended while no agent watched, how is not known")
 		s.countFailure(now, out)
 	case m.Held:
 		s.failure.state, s.restartCause = StateBackoff, NoteExited

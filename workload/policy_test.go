@@ -63,7 +63,7 @@ func TestDescribeExit(t *testing.T) {
 		{Exit{Known: true, Signal: 40, Ran: time.Second}, "ended by signal 40 after 1s"},
 		{Exit{Ran: time.Second}, "ended in an unknown way after 1s"},
 	} {
-		if got := describeExit(c.exit); got != c.want {
+		if got := describeExit(c.exit).text; got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

@@ -6,41 +6,50 @@ import (
 	"time"
 )
 
-// Reason joins two explanations of a failure: a line that the function Cause picked from the program's output, and a
-// Status.Why. Either may be empty. If the line is an error message and the program has exited, the result is "LINE (how it
-// exited)". Otherwise it is "STATUS (it wrote: LINE)".
-func Reason(said, why string) string {
-	switch {
-	case said == "" || strings.Contains(why, said):
-		return why
-	case why == "":
-		return said
-	case Ended(why) && !strings.HasPrefix(said, wrotePrefix):
-		return said + " (" + why + ")"
-	}
-	return why + " (" + wrotePrefix + strings.TrimPrefix(said, wrotePrefix) + ")"
+// reason says why a copy does not run, or is not ready.
+type reason struct {
+	text string
+	exit string // if text describes an exit: the same without the run time, such as "exit 1"; otherwise ""
 }
 
-// Ended reports whether a Status.Why text describes an exit, and does not yet begin with a cause from the program's output.
-func Ended(why string) bool {
-	for _, begin := range []string{"exit ", "ended ", "exited "} { // an earlier release saved "exited "
-		if strings.HasPrefix(why, begin) {
-			return true
-		}
+// exitReason returns the reason for an exit whose description has no run time.
+func exitReason(text string) reason { return reason{text: text, exit: text} }
+
+func (r reason) isExit() bool { return r.exit != "" }
+
+// withTryCount adds the number of tries, such as "3 restarts", to the reason.
+func (r reason) withTryCount(tries string) reason {
+	if r.isExit() {
+		return exitReason(r.exit + ", " + tries)
 	}
-	return false
+	return reason{text: r.text + " (" + tries + ")"}
+}
+
+// WithOutputLine adds a line of the program's output, as returned by Cause, to the reason for a failure. Either may be
+// empty. If the program has exited and the line is an error message, the result is "LINE (REASON)". Otherwise it is
+// "REASON (it wrote: LINE)".
+func WithOutputLine(why, line string, exited bool) string {
+	switch {
+	case line == "" || strings.Contains(why, line):
+		return why
+	case why == "":
+		return line
+	case exited && !strings.HasPrefix(line, wrotePrefix):
+		return line + " (" + why + ")"
+	}
+	return why + " (" + wrotePrefix + strings.TrimPrefix(line, wrotePrefix) + ")"
 }
 
 // describeExit describes for users how and after what time a copy exited.
-func describeExit(e Exit) string {
+func describeExit(e Exit) reason {
 	ran := e.Ran.Round(time.Millisecond)
 	if e.Ran > 10*time.Second {
 		ran = e.Ran.Round(time.Second)
 	}
-	if e.OOM.Killed { // omit the prefix that Ended matches, so that Reason puts the OOM kill first
-		return e.OOM.String() + ", after " + ran.String()
+	if e.OOM.Killed { // not marked as an exit, because the program's output does not explain an OOM kill
+		return reason{text: e.OOM.String() + ", after " + ran.String()}
 	}
-	return Brief(e) + " after " + ran.String()
+	return reason{text: Brief(e) + " after " + ran.String(), exit: Brief(e)}
 }
 
 // Brief says how a program ended, as in "exit 1".
@@ -52,15 +61,6 @@ func Brief(e Exit) string {
 		return "ended by " + SignalName(e.Signal)
 	}
 	return fmt.Sprintf("exit %d", e.Code)
-}
-
-// withTryCount adds the number of tries, such as "3 restarts", to a reason.
-func withTryCount(why, tries string) string {
-	if !Ended(why) {
-		return why + " (" + tries + ")"
-	}
-	how, _, _ := strings.Cut(why, " after ")
-	return how + ", " + tries
 }
 
 func countWithNoun(n int, noun string) string {

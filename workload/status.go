@@ -22,20 +22,22 @@ type Status struct {
 	Crashes    Crashes
 	Lapse      Lapse  // how this generation's longest ready period under this agent ended; zero if none has
 	Why        string // why the copy does not run, or is not ready; empty if it is ready
+	WhyIsExit  bool   // Why describes how the program exited
 	OOM        OOM    // set if this generation's last run was OOM-killed; stays set during the next run
 }
 
 // Lapse records that a ready copy exited by itself or failed its checks.
 type Lapse struct {
-	After time.Duration // how long the copy had been continuously ready
-	Why   string
+	After     time.Duration // how long the copy had been continuously ready
+	Why       string
+	WhyIsExit bool // Why describes how the program exited
 }
 
 // recordLossOfReadiness notes that a ready copy stopped being ready at now. It overwrites l only if the copy had been ready
 // for at least as long as l records.
-func (l *Lapse) recordLossOfReadiness(now, readySince time.Time, why string) {
+func (l *Lapse) recordLossOfReadiness(now, readySince time.Time, why reason) {
 	if after := now.Sub(readySince); !readySince.IsZero() && after >= l.After {
-		*l = Lapse{after, why}
+		*l = Lapse{After: after, Why: why.text, WhyIsExit: why.isExit()}
 	}
 }
 
@@ -54,7 +56,8 @@ func (s *Supervisor) Status() Status {
 		Completed:  s.completed,
 		PortTaken:  s.failure.portTaken,
 		Lapse:      s.lapse,
-		Why:        s.why,
+		Why:        s.why.text,
+		WhyIsExit:  s.why.isExit(),
 		OOM:        s.oom,
 		Crashes:    s.backoff.crashes(),
 	}
@@ -69,11 +72,11 @@ func (s *Supervisor) Status() Status {
 
 	switch {
 	case s.inFlight == StateStopping:
-		st.Why = s.stopWhy
+		st.Why, st.WhyIsExit = s.stopWhy, s.stopCause == NoteNeedsHuman // a job that is stopped at its timeout counts as exited
 	case s.want != nil && s.want.Stopped != "":
-		st.Why = s.want.Stopped
+		st.Why, st.WhyIsExit = s.want.Stopped, false
 	case s.hasCompleted() && s.want.Policy.MayEnd:
-		st.Why = "done: " + st.Why
+		st.Why, st.WhyIsExit = "done: "+st.Why, false
 	case s.inst != nil && !st.Ready && st.Why == "":
 		st.Why = s.health.notReadyReason()
 	}

@@ -51,7 +51,7 @@ type Supervisor struct {
 	tries           int  // failed runs of a job
 	gaveUp          bool // the job is not tried again
 	lapse           Lapse
-	why             string
+	why             reason
 	oom             OOM // the OOM kill, if any, of the last run that ended
 
 	completed  uint64 // the last generation that ran to completion
@@ -175,7 +175,7 @@ func (s *Supervisor) SetFreeze(b Freeze) { s.freeze = b }
 func (s *Supervisor) resetForGeneration(now time.Time, generation uint64) {
 	s.generation, s.generationBegan = generation, now
 	s.starts, s.backoff, s.retryAt = 0, backoff{}, time.Time{}
-	s.restartCause, s.failure, s.why, s.oom = "", failureState{}, "", OOM{}
+	s.restartCause, s.failure, s.why, s.oom = "", failureState{}, reason{}, OOM{}
 	s.heldByFreeze, s.restartAsked, s.fastRestart, s.wasStable, s.emittedNeedsHuman = false, false, false, false, time.Time{}
 	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, jobTimeoutTimer{}, ""
 	s.wasReady = false
@@ -204,7 +204,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 	s.retryAt, s.restartAsked, s.fastRestart = time.Time{}, false, false
 
 	if s.failure.state != StateBackoff {
-		s.why = "" // clear a start error; the reason of an exit stays until the copy is ready
+		s.why = reason{} // clear a start error; the reason of an exit stays until the copy is ready
 	}
 	if s.failure.state == StateFailed {
 		s.failure.generationFailed = false // the failure was that it could not start, and now it has started
@@ -229,7 +229,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 
 func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
 	s.inFlight, s.restartAsked, s.fastRestart = "", false, false
-	s.why, s.oom = in.Why, OOM{}
+	s.why, s.oom = reason{text: in.Why}, OOM{}
 	s.failure.portTaken = in.Kind == FailedPort
 	if in.Kind != FailedTaken {
 		s.failure.staticPortTakenSince = time.Time{}
@@ -302,7 +302,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 
 	if exit.Fenced && exit.Successor == nil { // an expired lease is not the copy's failure
-		s.why, s.failure.state, s.fastRestart = fencedReason, StatePending, false
+		s.why, s.failure.state, s.fastRestart = reason{text: fencedReason}, StatePending, false
 		s.retryAt = now.Add(retryWaiting)
 		return
 	}
@@ -338,12 +338,12 @@ func (s *Supervisor) countFailure(now time.Time, out *Output) {
 	switch {
 	case p.Once && s.tries > p.Limit:
 		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
-		s.why = withTryCount(s.why, countWithNoun(s.tries, "start"))
+		s.why = s.why.withTryCount(countWithNoun(s.tries, "start"))
 		s.emitNeedsHuman(now, out)
 	case p.Once:
 	case over:
 		s.failure.generationFailed, s.failure.needsCleanStart = true, s.backoff.streak > p.Limit
-		s.why = withTryCount(s.why, countWithNoun(max(s.starts-1, p.Limit), "restart"))
+		s.why = s.why.withTryCount(countWithNoun(max(s.starts-1, p.Limit), "restart"))
 		s.emitNeedsHuman(now, out)
 	}
 	s.fastRestart = wait == 0
@@ -356,7 +356,7 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	}
 
 	if in.Err != nil {
-		s.why = "stop: " + in.Err.Error()
+		s.why = reason{text: "stop: " + in.Err.Error()}
 		s.retryAt = now.Add(retryStop)
 		return
 	}
@@ -372,7 +372,7 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	s.stopCause, s.oom = "", OOM{}
 	switch {
 	case overdue:
-		s.restartCause, s.why = "", s.stopWhy
+		s.restartCause, s.why = "", exitReason(s.stopWhy)
 		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
 	case unhealthy:
 		s.restartCause, s.backoff.lastExitClean = NoteStopped, false
@@ -400,7 +400,7 @@ func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
 		s.superviseRunning(now, out)
 	case s.want != nil && s.want.Stopped == "" && (s.restartAsked || !s.hasCompletedOrGivenUp() && !now.Before(s.retryAt)):
 		if s.heldByFreeze = s.freeze.Hard && s.restartCause != "" && !s.restartAsked; s.heldByFreeze {
-			s.why = frozenReason
+			s.why = reason{text: frozenReason}
 			return
 		}
 		s.inFlight = StateStarting
@@ -422,7 +422,7 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 		return
 	}
 	if why := s.run.overdueReason(now, s.want.Policy, s.freeze); why != "" {
-		s.why = why
+		s.why = exitReason(why)
 		s.emitNeedsHuman(now, out)
 		s.stop(now, why, NoteNeedsHuman, out)
 		return
@@ -430,7 +430,7 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 
 	if s.readySince.IsZero() && s.health.isReady(now) {
 		s.readySince, s.emittedUnhealthy, s.wasReady = now, false, true
-		s.why = ""
+		s.why = reason{}
 		out.emit(Note{Kind: NoteReady, Cause: s.restartCause, Instance: *s.inst, After: now.Sub(s.health.began)})
 	}
 
@@ -468,8 +468,8 @@ func (s *Supervisor) isFailingChecksInSlowStart() bool {
 
 // onUnhealthy handles a failing check. A generation that was never stable counts as failed, unless it may start slowly.
 func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Output) {
-	s.lapse.recordLossOfReadiness(now, s.readySince, failing.why)
-	s.readySince, s.why = time.Time{}, failing.why
+	s.lapse.recordLossOfReadiness(now, s.readySince, reason{text: failing.why})
+	s.readySince, s.why = time.Time{}, reason{text: failing.why}
 	if s.emittedUnhealthy {
 		return
 	}
@@ -517,5 +517,8 @@ func (s *Supervisor) emitNeedsHuman(now time.Time, out *Output) {
 		return
 	}
 	s.emittedNeedsHuman = now
-	out.emit(Note{Kind: NoteNeedsHuman, Cause: s.restartCause, Why: s.why, Count: min(len(s.backoff.history), s.want.Policy.Limit)})
+	out.emit(Note{
+		Kind: NoteNeedsHuman, Cause: s.restartCause, Why: s.why.text, WhyIsExit: s.why.isExit(),
+		Count: min(len(s.backoff.history), s.want.Policy.Limit),
+	})
 }

@@ -90,7 +90,7 @@ func (run commandRunner) runBackupCommand(ctx context.Context, argv []string, st
 	if err != nil || exit.Succeeded() {
 		return err
 	}
-	return errors.New(workload.Reason(workload.Cause(run.redact(string(stderr))), workload.Brief(exit)))
+	return errors.New(workload.WithOutputLine(workload.Brief(exit), workload.Cause(run.redact(string(stderr))), true))
 }
 
 // captureOutput calls run with the write end of a pipe, and copies everything written to it until run returns. It does not

@@ -79,7 +79,7 @@ func exitedEvent(pid int, e workload.Exit) events.AppExited {
 // emitSupervisorEvent records the event for a note, which is the supervisor's report of something that happened to the copy.
 func (r *runner) emitSupervisorEvent(n workload.Note) {
 	if n.Kind == workload.NoteNeedsHuman { // no immediate restart follows, so reading the copy's output delays nothing
-		n.Why = workload.Reason(r.history.lastOutput(r.sup.Status()), n.Why)
+		n.Why = workload.WithOutputLine(n.Why, r.history.lastOutput(r.sup.Status()), n.WhyIsExit)
 	}
 	r.outbox.record(n, eventPayload(n, r.heldPorts, r.stopDuration))
 }

@@ -38,11 +38,10 @@ func (h *instanceHistory) longestReadyPeriod(was, st workload.Status) time.Durat
 // lastOutput returns the line of output that explains why a copy exited, failed or lost its readiness. It reads the line at
 // once and caches it, because the copy may be removed soon. If there was no output, it tries again once after each start.
 func (h *instanceHistory) lastOutput(st workload.Status) string {
-	ended := workload.Ended(st.Why)
 	switch {
-	case !st.Failed && st.Lapse.After == 0 && (!ended || st.Completed == st.Generation):
+	case !st.Failed && st.Lapse.After == 0 && (!st.WhyIsExit || st.Completed == st.Generation):
 		h.lastLine, h.lapse, h.lastStart = "", workload.Lapse{}, 0
-	case st.State == workload.StateFailed && !ended:
+	case st.State == workload.StateFailed && !st.WhyIsExit:
 		return "" // the program never started, so its output is unrelated
 	case h.read == nil || st.Starts == 0:
 	case h.lapse != st.Lapse, h.lastLine == "" && h.lastStart != st.Starts:

@@ -226,7 +226,8 @@ func (r *runner) finishDumpLoad() {
 // notReadyUntilLoaded returns st as not ready while the copy still has a dump to load.
 func (l *dumpLoader) notReadyUntilLoaded(st workload.Status) workload.Status {
 	if l.pending && st.Ready {
-		st.Ready, st.ReadySince, st.Selected, st.Why = false, time.Time{}, nil, l.why
+		st.Ready, st.ReadySince, st.Selected = false, time.Time{}, nil
+		st.Why, st.WhyIsExit = l.why, false
 	}
 	return st
 }

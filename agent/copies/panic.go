@@ -42,7 +42,8 @@ func (r *runner) reportPanic(err error) (tried *copyOrder, starting bool) {
 	if r.handle == nil {
 		r.view.st.Instance, r.view.st.Ready = nil, false
 	}
-	if r.view.st.Why = err.Error(); tried != nil {
+	r.view.st.Why, r.view.st.WhyIsExit = err.Error(), false
+	if tried != nil {
 		r.view.pending, r.view.olderInForce = &waitingCopyOrder{order: *tried, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()}}, r.handle != nil
 	}
 	r.m.notifyChanged()

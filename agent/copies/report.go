@@ -133,11 +133,11 @@ func (v *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 	if rep.Ready && rep.Why == "" {
 		rep.Why = v.st.Doubt
 	}
-	if rep.Failed || workload.Ended(rep.Why) {
-		rep.Why = workload.Reason(v.lastOutput, rep.Why)
+	if rep.Failed || v.st.WhyIsExit {
+		rep.Why = workload.WithOutputLine(rep.Why, v.lastOutput, v.st.WhyIsExit)
 	}
 	if rep.LapsedAfter > 0 {
-		rep.LapsedWhy = workload.Reason(v.lastOutput, rep.LapsedWhy)
+		rep.LapsedWhy = workload.WithOutputLine(rep.LapsedWhy, v.lastOutput, v.st.Lapse.WhyIsExit)
 	}
 
 	if !v.st.Born.IsZero() {

@@ -79,7 +79,7 @@ func (m *Manager) RunScratch(ctx context.Context, req Scratch) error {
 	})
 	if exit != nil {
 		cause := workload.Cause(m.cfg.Secrets.Redact(r.id.App, string(outputEnd)))
-		return errors.New("the scratch copy has ended: " + workload.Reason(cause, workload.Brief(*exit)))
+		return errors.New("the scratch copy has ended: " + workload.WithOutputLine(workload.Brief(*exit), cause, true))
 	}
 	return err
 }

@@ -49,11 +49,11 @@ func TestTheLastOutputOfACopyThatFails(t *testing.T) {
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "" {
 		t.Errorf("a copy that works: %+v", rep)
 	}
-	v.st.Failed, v.st.Why = true, "exit 1, 5 restarts"
+	v.st.Failed, v.st.Why, v.st.WhyIsExit = true, "exit 1, 5 restarts", true
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "no such database (exit 1, 5 restarts)" {
 		t.Errorf("why: %s", rep.Why)
 	}
-	v.st.Failed, v.st.Why, v.st.Lapse = false, "", workload.Lapse{After: 7 * time.Second, Why: "exit 1 after 7s"}
+	v.st = workload.Status{Lapse: workload.Lapse{After: 7 * time.Second, Why: "exit 1 after 7s", WhyIsExit: true}}
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "" || rep.LapsedAfter != 7*time.Second || rep.LapsedWhy != "no such database (exit 1 after 7s)" {
 		t.Errorf("a copy that died and is well again: %+v", rep)
 	}

@@ -1,0 +1,25 @@
+package workload
+
+import "strings"
+
+// parseSavedReason restores a reason from Memory.Why. The file format stores only the text, so the words with which the
+// description of an exit begins are part of that format.
+func parseSavedReason(text string) reason {
+	for _, begin := range []string{"exit ", "ended ", "exited "} { // an earlier release saved "exited "
+		if strings.HasPrefix(text, begin) {
+			exit, _, _ := strings.Cut(text, " after ")
+			return reason{text: text, exit: exit}
+		}
+	}
+	return reason{text: text}
+}
+
+// Ended reports whether a Status.Why describes an exit.
+//
+// Deprecated: Use Status.WhyIsExit.
+func Ended(why string) bool { return parseSavedReason(why).isExit() }
+
+// Reason adds a line of a program's output to a Status.Why.
+//
+// Deprecated: Use WithOutputLine.
+func Reason(line, why string) string { return WithOutputLine(why, line, Ended(why)) }
