@@ -167,6 +167,9 @@ func parseMoment(at Boot, words []string, exits map[string]int64) (Moment, error
 		if len(words)-1 < n[0] || len(words)-1 > n[1] {
 			return Moment{}, fmt.Errorf("%s: too few or too many words", words[0])
 		}
+		if words[0] == "gate" && words[1] != "shut" && words[1] != "open" {
+			return Moment{}, fmt.Errorf("gate %q: want gate shut or gate open", words[1])
+		}
 		return Moment{At: at, Do: words[0], Args: words[1:]}, nil
 	}
 	f, err := parseFact(words)

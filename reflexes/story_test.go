@@ -109,3 +109,9 @@ func TestStories(t *testing.T) {
 		})
 	}
 }
+
+func TestParseStoryRefusesAnUnknownStateOfTheGate(t *testing.T) {
+	if _, err := ParseStory("1s gate closed"); err == nil || !strings.Contains(err.Error(), "want gate shut or gate open") {
+		t.Errorf("gate closed: %v", err)
+	}
+}
