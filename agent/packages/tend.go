@@ -29,7 +29,9 @@ func (k *Keeper) maintain(ctx context.Context) {
 func (k *Keeper) saveUnusedDurations() {
 	k.saving.Lock()
 	defer k.saving.Unlock()
-	k.logRemoveError(k.cfg.Store.SaveAges(k.ages()))
+	if err := k.cfg.Store.SaveAges(k.ages()); err != nil {
+		k.log.Warn("save the ages of packages", "error", err)
+	}
 }
 
 // ages returns how long each package has been unused. It returns nil while the store is within its size limit, so that
