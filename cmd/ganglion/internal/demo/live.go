@@ -3,6 +3,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -49,7 +50,7 @@ func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	if listErr != nil {
 		return "", fmt.Errorf("go does not find its source here, and this binary cannot be the program: %w", err)
 	}
-	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Building the live program of the last step."))
+	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Building the live program for a later step."))
 	return try(strings.TrimSpace(string(dir)))
 }
 
@@ -118,7 +119,7 @@ func (d *demo) awaitWorkers(ctx context.Context, h *localHost, n int) error {
 			return nil
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {
-			return h.wrapError(fmt.Errorf("%d workers run instead of %d (%w)", running, n, err))
+			return h.wrapError(fmt.Errorf("%d workers run instead of %d (%w)", running, n, cmp.Or(err, ctx.Err())))
 		}
 	}
 }
@@ -135,7 +136,7 @@ func (d *demo) printWorkerScalingReason(ctx context.Context, h *localHost) error
 			}
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {
-			return h.wrapError(fmt.Errorf("why worker names no reason for its count (%w)", err))
+			return h.wrapError(fmt.Errorf("why worker names no reason for its count (%w)", cmp.Or(err, ctx.Err())))
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -76,7 +77,7 @@ func awaitNewProcess(ctx context.Context, victim topology.CopyStatus) (int, erro
 			return r.Pid, nil
 		}
 		if !sleep.For(ctx, 200*time.Microsecond) {
-			return 0, fmt.Errorf("no other process answers for %s in time (%w)", victim.ID, err)
+			return 0, fmt.Errorf("no other process answers for %s in time (%w)", victim.ID, cmp.Or(err, ctx.Err()))
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -176,7 +177,7 @@ func (d *demo) awaitRestartEvent(ctx context.Context, cp topology.CopyStatus, pi
 			err = failed
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {
-			return events.AppRestarted{}, fmt.Errorf("no event records the restart of %s as pid %d (%w)", cp.ID, pid, err)
+			return events.AppRestarted{}, fmt.Errorf("no event records the restart of %s as pid %d (%w)", cp.ID, pid, cmp.Or(err, ctx.Err()))
 		}
 	}
 }

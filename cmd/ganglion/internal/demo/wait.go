@@ -45,7 +45,7 @@ func (h *localHost) awaitHosts(ctx context.Context, n int) error {
 				break
 			}
 			if !sleep.For(ctx, 20*time.Millisecond) {
-				return h.wrapError(fmt.Errorf("timed out with %d of %d hosts alive (%w)", alive, n, err))
+				return h.wrapError(fmt.Errorf("timed out with %d of %d hosts alive (%w)", alive, n, cmp.Or(err, ctx.Err())))
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func awaitMesh(ctx context.Context, h *localHost, ok func(api.Mesh) bool) (api.M
 			return m, nil
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {
-			return m, h.wrapError(fmt.Errorf("the mesh is not as expected in time: leader %q, voters %v (%w)", m.Leader, m.Voters, err))
+			return m, h.wrapError(fmt.Errorf("the mesh is not as expected in time: leader %q, voters %v (%w)", m.Leader, m.Voters, cmp.Or(err, ctx.Err())))
 		}
 	}
 }
