@@ -57,9 +57,10 @@ type AppRestarted struct {
 
 // AppStopped: the copy was stopped on purpose.
 type AppStopped struct {
-	Reason string `json:"reason"`            // why it was stopped
-	Killed bool   `json:"killed"`            // true if the grace period ran out and the process group was killed
-	TookMS int64  `json:"took_ms,omitempty"` // time from the stop signal until the copy ended
+	Reason   string `json:"reason"`              // why it was stopped
+	Killed   bool   `json:"killed"`              // true if the grace period ran out and the process group was killed
+	TookMS   int64  `json:"took_ms,omitempty"`   // time from the stop signal until the copy ended
+	RunEnded bool   `json:"run_ended,omitempty"` // true if the leader, and not the host of the copy, reports the end of a job's run
 }
 
 // AppMoved: the copy was moved from one host to another.
@@ -78,8 +79,9 @@ type AppFenced struct {
 
 // AppNeedsHuman: automatic recovery of the copy has given up for now.
 type AppNeedsHuman struct {
-	Reason   string `json:"reason"`             // what failed and what was tried
-	Restarts int    `json:"restarts,omitempty"` // restarts within the window
+	Reason   string `json:"reason"`              // what failed and what was tried
+	Restarts int    `json:"restarts,omitempty"`  // restarts within the window
+	RunEnded bool   `json:"run_ended,omitempty"` // true if the leader, and not the host of the copy, reports the end of a job's run
 }
 
 // AppAfterTimeout: the copy starts although apps in its after list have not become ready.

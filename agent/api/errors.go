@@ -48,12 +48,16 @@ type Error struct {
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
 	// Quorum is set with CodeNoLeader if too many voters are lost for an election.
 	Quorum *Quorum `json:"quorum,omitempty"`
+	// NeedsRoot is set with CodeDenied if no operator token allows the request, but root on a host may make it.
+	NeedsRoot bool `json:"needs_root,omitempty"`
+	// DialFailed is set if a join failed, and the host could not open a TCP connection to one of the seeds.
+	DialFailed bool `json:"dial_failed,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }
 
-// NoTokenAllows appears in the error message when a request is denied that only local root may make. Clients search messages
-// for this text.
+// NoTokenAllows appears in the message of an Error with NeedsRoot. Clients up to release 0.4 search for this text, so it
+// must not change.
 const NoTokenAllows = "no token allows this request"
 
 // Errorf makes an Error.
@@ -74,7 +78,8 @@ func CodeOf(err error) Code {
 func WriteError(w http.ResponseWriter, err error) {
 	answer := &Error{Code: CodeInternal, Message: err.Error()}
 	if e, ok := errors.AsType[*Error](err); ok {
-		answer.Code, answer.Missing, answer.Parted, answer.Quorum = e.Code, e.Missing, e.Parted, e.Quorum
+		*answer = *e
+		answer.Message = err.Error() // includes the text of the errors that wrap e
 	}
 	WriteJSON(w, httpStatusOf[answer.Code], answer)
 }
@@ -86,11 +91,27 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	json.NewEncoder(w).Encode(v) //nolint:errcheck // the client has gone
 }
 
+// ParseError decodes the body of an error response, and reports whether it holds an Error.
+func ParseError(body []byte) (*Error, bool) {
+	e := &Error{}
+	if json.Unmarshal(body, e) != nil || e.Message == "" {
+		return nil, false
+	}
+	e.backfillFromMessage()
+	return e, true
+}
+
+// NeedsRoot reports whether err denies a request that only root on a host may make.
+func NeedsRoot(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.NeedsRoot
+}
+
 // readError decodes the error in a response.
 func readError(resp *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	e := &Error{}
-	if json.Unmarshal(body, e) != nil || e.Message == "" {
+	e, ok := ParseError(body)
+	if !ok {
 		code := CodeInternal
 		if resp.StatusCode == http.StatusNotFound { // an older agent does not know the request
 			code = CodeNotFound

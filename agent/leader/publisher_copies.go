@@ -60,11 +60,11 @@ func unplacedReason(c topology.CopyFact) string {
 func (t *publisher) jobRunEvent(r topology.RunFact) events.Payload {
 	switch {
 	case r.Outcome == topology.RunDone:
-		return events.AppStopped{Reason: "its run is done: " + r.Why}
+		return events.AppStopped{Reason: "its run is done: " + r.Why, RunEnded: true}
 	case r.Outcome == topology.RunFailed && r.Again: // if Again is false, the job's host has already emitted AppNeedsHuman
-		return events.AppNeedsHuman{Reason: "its run has failed: " + r.Why}
+		return events.AppNeedsHuman{Reason: "its run has failed: " + r.Why, RunEnded: true}
 	case r.Outcome == topology.RunFailed:
-		return events.AppStopped{Reason: "its run has failed: " + r.Why}
+		return events.AppStopped{Reason: "its run has failed: " + r.Why, RunEnded: true}
 	case r.Overlap && t.skipped[r.App] == r.Of:
 		return nil
 	case r.Overlap:

@@ -113,7 +113,7 @@ func checkMeshBackupAccess(r *http.Request, state *topology.State, targets []int
 		is, _ := json.Marshal(t) // cannot fail, because a target has only strings and numbers
 		was, _ := json.Marshal(stored.Spec)
 		if t.Mesh != nil && !bytes.Equal(is, was) {
-			return api.Errorf(api.CodeDenied, "declare backup target %s: its mesh block sends it the keys of the mesh; %s", clip.Text(t.Name), readKeys.remedy())
+			return readKeys.deniedf("declare backup target %s: its mesh block sends it the keys of the mesh", clip.Text(t.Name))
 		}
 	}
 	return nil

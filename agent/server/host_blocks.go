@@ -20,7 +20,7 @@ func checkHostBlocks(r *http.Request, changes []intent.Change) error {
 	if i < 0 || isAdmin(r) {
 		return nil
 	}
-	return api.Errorf(api.CodeDenied, "%s host block %q: only administrators may; %s", changes[i].Op, clip.Text(changes[i].Name), asAdmin.remedy())
+	return asAdmin.deniedf("%s host block %q: only administrators may", changes[i].Op, clip.Text(changes[i].Name))
 }
 
 func (s *hostsAPI) deleteHostBlock(r *http.Request, _ []byte) (any, error) {

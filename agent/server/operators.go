@@ -131,9 +131,9 @@ func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, n
 	id, _ := c.token()
 	op, err := o.lookUp(r.Context(), id, need, nil)
 	if err == nil && !need.grantedBy(op.Rights, appInPath(r)) {
-		err = api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; %s", describeRequest(r), op.Name, op.Rights, uncoveredAppClause(op), need.remedy())
+		err = need.deniedf("%s: operator %s may only %s%s", describeRequest(r), op.Name, op.Rights, uncoveredAppClause(op))
 		if need.tokenAccess() == "" { // no token is allowed on this route, whatever its rights
-			err = api.Errorf(api.CodeDenied, "%s: operator %s is logged in with a token; %s", describeRequest(r), op.Name, need.remedy())
+			err = need.deniedf("%s: operator %s is logged in with a token", describeRequest(r), op.Name)
 		}
 	}
 	if err != nil {

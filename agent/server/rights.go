@@ -93,12 +93,16 @@ func rightsOf(r *http.Request) topology.Rights {
 // appInPath returns the app in the path of r. The route /v1/why calls that parameter "name".
 func appInPath(r *http.Request) string { return cmp.Or(r.PathValue("app"), r.PathValue("name")) }
 
-// remedy returns the advice for an operator who lacks the right.
-func (need routeRight) remedy() string {
-	if need.tokenAccess() == "" {
-		return api.NoTokenAllows + ", so run it as root on a host"
+// deniedf returns the error for an operator who lacks the right, with advice after the formatted message.
+func (need routeRight) deniedf(format string, args ...any) error {
+	e := api.Errorf(api.CodeDenied, format, args...)
+	e.NeedsRoot = need.tokenAccess() == ""
+	if e.NeedsRoot {
+		e.Message += "; " + api.NoTokenAllows + ", so run it as root on a host"
+	} else {
+		e.Message += "; ask for a token with more rights"
 	}
-	return "ask for a token with more rights"
+	return e
 }
 
 // Route is one route of the API with the name of the right that it needs.

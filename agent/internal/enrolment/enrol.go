@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -63,8 +64,12 @@ func Enrol(ctx context.Context, cfg Config, seeds []string, token string) (*trus
 	req.Addrs, req.Advertise = cfg.Addrs, cfg.Advertise
 
 	var failures []error
+	dialFailed := false
 	for _, seed := range seeds {
 		resp, err := trust.JoinVia(ctx, cfg.Dialer.Dial, hostaddr.WithPort(seed, cfg.DefaultPort), t, req)
+		if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+			dialFailed = true
+		}
 		if errors.Is(err, context.DeadlineExceeded) { // hide the error's type, or mesh.APIError would report the timeout as a lost quorum
 			err = errors.New(err.Error())
 		}
@@ -82,7 +87,19 @@ func Enrol(ctx context.Context, cfg Config, seeds []string, token string) (*trus
 		})
 		return id, resp.Seeds, err
 	}
-	return nil, nil, fmt.Errorf("join mesh as %s: %w", cfg.Host, errors.Join(failures...))
+
+	err = fmt.Errorf("join mesh as %s: %w", cfg.Host, errors.Join(failures...))
+	if dialFailed {
+		err = seedDialError{err}
+	}
+	return nil, nil, err
+}
+
+// seedDialError wraps the error of a join, so that API clients get it with DialFailed set.
+type seedDialError struct{ error }
+
+func (e seedDialError) Unwrap() []error {
+	return []error{&api.Error{Code: api.CodeInternal, Message: e.Error(), DialFailed: true}, e.error}
 }
 
 // seedIsOwnAddressHint explains a refused connection to a seed that has one of this host's addresses.

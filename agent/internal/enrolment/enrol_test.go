@@ -2,11 +2,13 @@ package enrolment
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -20,6 +22,9 @@ func TestJoinNamesASilentSeed(t *testing.T) {
 	_, _, err := Enrol(ctx, Config{Host: "h2", Key: Key{CSR: csr, Key: key}, Dialer: mesh.TCP{}}, []string{"127.0.0.1:0"}, token)
 	if err = mesh.APIError(err); err == nil || !strings.Contains(err.Error(), "dial tcp 127.0.0.1:0") {
 		t.Errorf("join: %v", err)
+	}
+	if e, ok := errors.AsType[*api.Error](err); !ok || !e.DialFailed {
+		t.Errorf("DialFailed is not set: %#v", err)
 	}
 }
 

@@ -95,7 +95,7 @@ type Text struct {
 // Of describes an event in a sentence. An unknown kind of event, from a later release, is shown by its raw name.
 func Of(e events.Event) Text {
 	f, phrase := placeholderValues(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
-	if strings.HasPrefix(f["reason"], "its run ") { // the leader emits the end of a job's run, so ${here} would name the wrong host
+	if f["run_ended"] == "true" { // the leader emits the end of a job's run, so ${here} would name the wrong host
 		phrase = "${it}"
 	}
 
@@ -139,6 +139,7 @@ func placeholderValues(e events.Event) map[string]string {
 	decoder := json.NewDecoder(bytes.NewReader(e.Data))
 	decoder.UseNumber()
 	_ = decoder.Decode(&data) // invalid data has no fields
+	backfillRunEnded(data)
 
 	f := make(map[string]string, len(data)+4)
 	for key, value := range data {

@@ -25,7 +25,7 @@ func (t OrRoot) RoundTrip(req *http.Request) (*http.Response, error) {
 
 	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody)) // after a read error, the caller gets the 403 response
 	resp.Body.Close()
-	if !bytes.Contains(refusal, []byte(api.NoTokenAllows)) {
+	if e, ok := api.ParseError(refusal); !ok || !e.NeedsRoot {
 		resp.Body = io.NopCloser(bytes.NewReader(refusal))
 		return resp, nil
 	}

@@ -138,11 +138,10 @@ func (c *cli) run(ctx context.Context, args []string) int {
 // and says which command lists the valid names when an app or host is unknown.
 func userErrorText(err error) string {
 	text := err.Error()
-	if _, field, ok := strings.Cut(text, `read request: json: unknown field "`); ok && isCode(err, api.CodeInvalid) {
-		field, _, _ = strings.Cut(field, `"`)
+	if field, ok := fieldUnknownToAgent(err); ok {
 		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: upgrade the agents of all voters first (ganglion peers lists them)", field)
 	}
-	if strings.Contains(text, api.NoTokenAllows) {
+	if api.NeedsRoot(err) {
 		return text + ", or from here with --ssh USER@HOST"
 	}
 

@@ -154,7 +154,7 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 		begin = e.cli.mesh().Run
 	}
 	out, err := begin(ctx, t.String(), r)
-	if e.startFrameKind() == api.FrameStartAs && isCode(err, api.CodeInvalid) && strings.Contains(err.Error(), "does not say what to run") {
+	if e.startFrameKind() == api.FrameStartAs && isStartFrameUnknownToAgent(err) {
 		err = errors.New("the host of the copy runs an earlier release, which knows neither --user nor --env; upgrade it, or use ganglion run")
 	}
 	if err != nil {

@@ -47,7 +47,7 @@ func (a *adder) findMesh(ctx context.Context, machines []plan.Machine) (err erro
 		}
 	}
 	switch {
-	case err != nil && strings.Contains(err.Error(), api.NoTokenAllows):
+	case api.NeedsRoot(err):
 		return errors.New("this login reaches no host as root; name a host of the mesh too, as in ganglion add root@OLD-HOST root@NEW-HOST")
 	case err != nil:
 		return fmt.Errorf("ask the mesh: %w; or name one of its hosts too, or begin another mesh with --mesh NAME", err)
@@ -87,8 +87,8 @@ func (a *adder) joinMesh(ctx context.Context, s plan.Step) error {
 
 	joined, err := a.agent(s.Destination).Join(ctx, api.JoinRequest{Seeds: a.seeds, Token: token.Token})
 	if err != nil {
-		_, _ = a.admin.RevokeToken(ctx, token.ID)      // if this fails, the token expires soon
-		if strings.Contains(err.Error(), "dial tcp") { // match the text, because the API has no error code for a failed dial
+		_, _ = a.admin.RevokeToken(ctx, token.ID) // if this fails, the token expires soon
+		if e, ok := errors.AsType[*api.Error](err); ok && e.DialFailed {
 			err = fmt.Errorf("%w; open that TCP port to %s", err, s.Name)
 		}
 		return err
