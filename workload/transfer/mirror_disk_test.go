@@ -266,7 +266,9 @@ func TestPauseOnlyClonesWhereItCan(t *testing.T) {
 	p.sync(t)
 }
 
-func TestMirrorSeesMappedWritesOnAnOverlay(t *testing.T) {
+// overlayDir returns an empty directory on overlayfs.
+func overlayDir(t *testing.T) string {
+	t.Helper()
 	_, disk := loopDisk(t, "ext4")
 	home := t.TempDir()
 	for _, name := range []string{"lower", "upper", "work"} {
@@ -276,5 +278,13 @@ func TestMirrorSeesMappedWritesOnAnOverlay(t *testing.T) {
 		t.Skip("needs overlayfs:", err)
 	}
 	t.Cleanup(func() { unix.Unmount(home, unix.MNT_DETACH) })
-	hiddenChanges(t, newPair(t, home, memoryDir(t)), 1)
+	return home
+}
+
+func TestMirrorSeesMappedWritesOnAnOverlay(t *testing.T) {
+	hiddenChanges(t, newPair(t, overlayDir(t), memoryDir(t)), 1)
+}
+
+func TestMoveSeesMappedWritesOnAnOverlay(t *testing.T) {
+	checkMappedWritesAreSeen(t, newRigFrom(t, overlayDir(t)))
 }

@@ -71,7 +71,7 @@ func (t *sourceTree) readFile(w rangeRequest, out encoder) error {
 	begun := time.Now()
 	// A write to mapped memory changes the file's times only if the page is clean. So all pages are written out first, or
 	// writes after this read would be overlooked.
-	clean := unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
+	clean := flushDirtyPages(int(f.Fd()))
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return err

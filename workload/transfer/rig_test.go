@@ -31,9 +31,10 @@ type rig struct {
 // tick is longer than the resolution of file timestamps.
 const tick = 20 * time.Millisecond
 
-func newRig(t testing.TB) *rig {
+func newRig(t testing.TB) *rig { return newRigFrom(t, t.TempDir()) }
+
+func newRigFrom(t testing.TB, from string) *rig {
 	t.Helper()
-	from := t.TempDir()
 	srv := httptest.NewServer(Source{Dir: from, granularity: tick})
 	t.Cleanup(srv.Close)
 	r := &rig{from: from, cfg: Config{Dir: t.TempDir(), Client: srv.Client(), URL: srv.URL, Reserve: 1}}

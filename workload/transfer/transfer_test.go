@@ -100,8 +100,9 @@ func TestLaterPassesSendWhatChanged(t *testing.T) {
 }
 
 // A write to mapped memory changes the times of a file only when the page was clean.
-func TestMappedWritesAreSeen(t *testing.T) {
-	r := newRig(t)
+func TestMappedWritesAreSeen(t *testing.T) { checkMappedWritesAreSeen(t, newRig(t)) }
+
+func checkMappedWritesAreSeen(t *testing.T, r *rig) {
 	r.write(t, "map", noise(1<<20, 3))
 	f, err := os.OpenFile(r.path("map"), os.O_RDWR, 0)
 	must(t, err)
