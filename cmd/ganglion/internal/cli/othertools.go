@@ -59,7 +59,7 @@ var foreignCommandHints = map[string]func(words []string) string{
 	"ssh":    shellHint,
 	"attach": shellHint,
 	"port-forward": func(w []string) string {
-		return suggestCommand("endpoints", "APP", w[:min(1, len(w))]) + ", and connect there: copies use the network of their hosts"
+		return suggestCommand("endpoints", "APP", w[:min(1, len(w))]) + ", and connect there"
 	},
 }
 
