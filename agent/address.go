@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// goneAfter is how long the advertised address must be missing before it counts as gone, because links flap. The
-	// shorter replacedAfter applies if the same interface has another usable address, as after a new DHCP lease: the
-	// mesh considers a silent host lost after 5 s.
+	// goneAfter is how long the advertised address must be missing before it counts as gone. The delay rides out a flapping
+	// link. replacedAfter applies instead if the same interface already has a new address, as after a DHCP change. It is
+	// shorter so that the new address is announced before other hosts declare this one lost, which takes 5 s.
 	goneAfter     = 3 * time.Second
 	replacedAfter = time.Second
 	// pollInterval is how often the interfaces are read without a notification from the kernel.
@@ -35,7 +35,7 @@ type addressWatch struct {
 	ip            net.IP
 	mayChange     bool      // whether the agent may advertise another address in place of ip
 	everPresent   bool      // the host has had ip at some time since the agent started; never true behind NAT
-	lastInterface string    // the interface that last had ip
+	lastInterface string    // name of the interface on which the advertised address was last seen
 	missingSince  time.Time // when ip went missing; zero while it is present
 	gone          bool      // ip is missing and has no replacement
 }
@@ -98,14 +98,15 @@ type advertisedAddressUpdater struct {
 	requests chan *addressSwitchRequest
 }
 
-// addressSwitchRequest asks an advertisedAddressUpdater to advertise addr, and from then on to prefer addresses in network.
+// addressSwitchRequest carries the arguments of switchTo to the updater's goroutine.
 type addressSwitchRequest struct {
 	addr    netip.Addr
 	network netip.Prefix
 	done    chan struct{}
 }
 
-// switchTo makes the follower advertise addr and prefer network. It returns when addr is advertised or ctx has ended.
+// switchTo changes the advertised address to addr. Later automatic changes prefer addresses in the given network. It returns
+// once the new address is advertised or ctx has ended.
 func (f *advertisedAddressUpdater) switchTo(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
 	s := &addressSwitchRequest{addr: addr, network: network, done: make(chan struct{})}
 	select {
@@ -164,7 +165,8 @@ func (f *advertisedAddressUpdater) run(ctx context.Context) error {
 	}
 }
 
-// updateLostAddressNote sets or clears the host note about a lost address.
+// updateLostAddressNote shows a warning in this host's status while its advertised IP address is on none of its interfaces.
+// Otherwise it clears the warning.
 func (f *advertisedAddressUpdater) updateLostAddressNote(w *addressWatch) {
 	switch {
 	case !w.gone:
@@ -176,8 +178,8 @@ func (f *advertisedAddressUpdater) updateLostAddressNote(w *addressWatch) {
 	}
 }
 
-// withoutFloatingAddresses removes from found the floating addresses that reflexes have claimed. Such an address belongs to
-// whichever host has its lease.
+// withoutFloatingAddresses strips floating IP addresses from the given interfaces, in place. A floating address moves
+// between hosts on failover, so it must not be advertised as this host's own.
 func (f *advertisedAddressUpdater) withoutFloatingAddresses(found []hostaddr.Interface) []hostaddr.Interface {
 	for i := range found {
 		found[i].Addrs = slices.DeleteFunc(found[i].Addrs, func(ip net.IP) bool {

@@ -4,8 +4,8 @@
 // An agent is embeddable. New acquires its resources and starts no goroutine. Run blocks until its context ends, and has
 // joined all goroutines when it returns. Copies keep running after the agent has ended.
 //
-// A program that embeds an agent calls [RunHelper] first in main. The agent starts that program
-// again for its helper processes, without which no singleton runs.
+// A program that embeds an agent must call [RunHelper] first in main, because the agent re-executes the program to start its
+// helper processes. Singleton apps need such a helper and cannot run without it.
 package agent
 
 import (
@@ -32,8 +32,8 @@ import (
 // identity. A new agent on the same data directory waits for another mesh.
 var ErrLeft = errors.New("this host has left its mesh")
 
-// ErrIdentity is returned by Run when another machine uses this host's identity, or when a cloned host has received an
-// identity of its own. A new agent on the same data directory continues in the new state.
+// ErrIdentity is returned by Run when this host turns out to be a clone of another machine, and again when that conflict is
+// resolved. The caller should then start a new agent on the same data directory.
 var ErrIdentity = errors.New("the identity of this host has changed")
 
 // Agent is one host's agent.
@@ -180,8 +180,8 @@ func (a *Agent) runMember(ctx context.Context) error {
 	return m.run(ctx)
 }
 
-// awaitIdentity returns the stored identity, or waits for init or join. A host that has a mesh
-// ignores Init and Seeds.
+// awaitIdentity returns the identity that is stored on disk. If there is none, it waits until this host has created or
+// joined a mesh. Only in that case do Config.Init and Config.Seeds apply.
 func (a *Agent) awaitIdentity(ctx context.Context) (admittedIdentity, error) {
 	if a.storedAdmission != nil {
 		return *a.storedAdmission, nil

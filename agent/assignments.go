@@ -26,7 +26,7 @@ type storedAssignments struct {
 	topology.HostAssignments
 	Kept copyDirs `json:"kept,omitempty"`
 
-	withVolumes map[string]bool // the assigned apps that have volumes, and the apps whose volumes they borrow
+	withVolumes map[string]bool // assigned apps with volumes, plus apps whose volumes an assigned app mounts
 }
 
 // restore loads the stored assignments, so that the host resumes its work without a leader.
@@ -44,7 +44,7 @@ func (s *assignmentStore) restore() error {
 	return nil
 }
 
-// setCurrent makes held the current assignments in memory.
+// setCurrent replaces the current assignments in memory.
 func (s *assignmentStore) setCurrent(held storedAssignments) {
 	held.withVolumes = map[string]bool{}
 	for i := range held.Assignments {
@@ -69,8 +69,8 @@ func (s *assignmentStore) stored() storedAssignments {
 	return storedAssignments{}
 }
 
-// save writes held to disk and only then makes it current, so that a crash never brings back older assignments (S3). The
-// caller holds mu.
+// save writes the assignments to disk before it makes them current. So after a crash, the host never goes back to
+// assignments older than those it has acted on. The caller holds mu.
 func (s *assignmentStore) save(held storedAssignments) error {
 	held.Kept = held.Kept.withAssignedCopies(held.Assignments)
 	if err := s.store.save(fileAssignments, held); err != nil {

@@ -23,8 +23,8 @@ import (
 // starts their copies without a confirmation.
 const confirmTimeout = 5 * time.Second
 
-// assignmentWatch fetches this host's assignments. It writes them to disk before they are applied, and never accepts
-// older ones (S3).
+// assignmentWatch fetches this host's assignments, and writes them to disk before they are applied. It never goes back to
+// older assignments (S3 in docs/promises.md).
 type assignmentWatch struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -87,9 +87,9 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 	return nil
 }
 
-// awaitGossipAdmission waits until this host has joined gossip, and fails if the other hosts refuse its name. This stops
-// a cloned machine, which the leader cannot distinguish from the original: both would start the same copies. If gossip
-// does not answer in time, awaitGossipAdmission returns nil.
+// awaitGossipAdmission keeps a cloned machine from starting the same copies as the original. The leader cannot distinguish
+// the two, but gossip rejects a second member with the same name. So this method waits for the gossip join, and returns an
+// error if the name is rejected. On a timeout it returns nil.
 func (w *assignmentWatch) awaitGossipAdmission(ctx context.Context) error {
 	late := time.After(confirmTimeout)
 	for {
@@ -118,9 +118,9 @@ func (w *assignmentWatch) isNameInUse() bool {
 	return duplicate.IsNameRefused(err)
 }
 
-// startUnconfirmedAfterTimeout calls startCopies after confirmTimeout, unless the leader confirms the stored assignments
-// first, which cancels ctx. The timeout restarts while gossip refuses the host, so that the leader has the full time
-// afterwards.
+// startUnconfirmedAfterTimeout lets a host start its copies when no leader is reachable. It calls startCopies after
+// confirmTimeout. The caller cancels ctx if the leader answers first. While another machine uses this host's name, the
+// timeout keeps restarting, so that the leader still gets the full time afterwards.
 func startUnconfirmedAfterTimeout(ctx context.Context, gossipRefuses func() bool, startCopies func()) {
 	since := time.Now()
 	for wait := confirmTimeout; sleep.For(ctx, wait); wait = time.Second {
@@ -174,7 +174,7 @@ func (w *assignmentWatch) readFromVoters(ctx context.Context, q url.Values) (top
 	return *answer, nil
 }
 
-// accept stores and applies assigned if it is newer than the current assignments.
+// accept stores and applies the given assignments if they are newer than the current ones.
 func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 	w.assignments.mu.Lock()
 	defer w.assignments.mu.Unlock()
@@ -196,7 +196,9 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 
 	dirs := w.assignments.stored().Kept
 	if topology.Recoveries(assigned.Index) > topology.Recoveries(cur.Index) {
-		dirs = nil // never purge these directories: an app missing from a recovered log would look deleted
+		// The Raft log has been through disaster recovery and may have lost apps. Those apps would look deleted, and their
+		// data would be purged. Prevent that by forgetting the list of data directories.
+		dirs = nil
 	}
 	if err := w.assignments.save(storedAssignments{HostAssignments: assigned, Kept: dirs}); err != nil {
 		return err
@@ -211,9 +213,9 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 	return nil
 }
 
-// areAssignmentsOlder reports whether the assignments a are older than b, and so must not replace them. Voters serve only
-// committed state, so within an era a later state has a higher index. A lower term comes from a voter that has missed an
-// election, and may miss more.
+// areAssignmentsOlder reports whether a is older than b, and so must not replace it. It first compares the era, a counter
+// that rises when the mesh is restored from a backup. Within one era, a lower Raft index is older, since voters serve only
+// committed state. A lower term also counts as older, because the voter that sent it is out of touch with the leader.
 func areAssignmentsOlder(a, b topology.HostAssignments) bool {
 	if a.Era != b.Era {
 		return a.Era < b.Era

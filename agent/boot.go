@@ -25,7 +25,7 @@ type rebootDetector struct {
 	store  *store
 	boot   string
 	last   bootFile // the file as the previous agent left it
-	causes sync.Map // maps a copyStartedByBoot to the id of the boot event
+	causes sync.Map // the boot event's id for each copy not yet started; keys are copyStartedByBoot
 }
 
 // copyStartedByBoot is a copy that starts because its host has booted.
@@ -34,9 +34,9 @@ type copyStartedByBoot struct {
 	generation uint64
 }
 
-// newRebootDetector reads the boot id that the previous agent saved. After a reboot, it removes the state files that a power
-// loss has left blank, so it must run before their readers. Those files are valid only within one boot. A file that goes
-// blank within a boot is damaged, and its reader reports that.
+// newRebootDetector compares the current boot id with the one that the previous agent saved. After a reboot it also deletes
+// state files that a power loss has left blank, so call it before anything reads them. Nothing is lost, because a reboot
+// makes their content obsolete. Without a reboot, a blank file means corruption and is left to be reported.
 func newRebootDetector(st *store, boot string) *rebootDetector {
 	b := &rebootDetector{store: st, boot: boot}
 	_ = durable.Read(st.path(fileBoot), fileFormat, &b.last)

@@ -36,8 +36,9 @@ func (c *membershipClaim) take(saveIdentity func() error) error {
 	return err
 }
 
-// createMesh creates a mesh. It saves the founding commands before the identity, so that the next start recovers from a
-// crash in between. done, if not nil, receives the result of newMember.
+// createMesh creates a new mesh with this host as its first member. It saves the mesh's initial Raft commands before the
+// host's identity, so that the next start can recover from a crash in between. The optional done channel receives the result
+// of setting up the membership.
 func (a *Agent) createMesh(name string, done chan error) (*trust.Identity, error) {
 	if err := checkClockAfterBuild(time.Now(), a.cfg.Built); err != nil {
 		return nil, err
@@ -74,15 +75,15 @@ func (a *Agent) join(ctx context.Context, seeds []string, token string, done cha
 		if err := a.cfg.saveMeshNetwork(a.store, peers); err != nil {
 			return err
 		}
-		if err := a.store.remove(fileFounding); err != nil { // left by an interrupted init
+		if err := a.store.remove(fileFounding); err != nil { // an interrupted "ganglion init" may have left this file behind
 			return err
 		}
 		return a.saveAndActivateIdentity(admittedIdentity{id: id, done: done})
 	})
 }
 
-// saveAndActivateIdentity saves an identity and passes it to Agent.runMember. The caller holds the claim, so the send does
-// not block.
+// saveAndActivateIdentity writes the host's identity to disk and passes it to Agent.runMember. Call it only inside
+// membershipClaim.take. That limits it to one identity, which fits in the channel's buffer without blocking.
 func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
 	if err := trust.SaveIdentity(a.store.path(dirIdentity), adm.id); err != nil {
 		return err

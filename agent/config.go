@@ -40,7 +40,7 @@ type Config struct {
 	Advertise string   // IP by which others reach this host; default: first private address
 	Init      bool     // create a mesh if DataDir has none
 	MeshName  string   // the name of the mesh that Init creates; default main
-	Seeds     []string // mesh addresses to join through, with TokenFile
+	Seeds     []string // addresses of existing hosts to join through; requires TokenFile
 	TokenFile string
 	Labels    map[string]string
 	Voter     string // whether this host may become a Raft voter: auto or never
@@ -55,23 +55,24 @@ type Config struct {
 	DNS       string   // whether service addresses get DNS names: auto or off
 	Firewall  string   // whether the agent opens the host's firewalls for the networks of copies: auto or off
 	HostRoot  string   // the directory below which /etc/hosts is written; default /
-	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
+	AllowRun  bool     // whether hooks and user-defined sensors may run commands on this host
 	// AllowReboot and AllowUpgrade permit ganglion reboot and ganglion upgrade on this host.
 	AllowReboot, AllowUpgrade bool
-	// AllowHostBlocks lets host blocks, the host settings that are declared in the mesh, fill in the fields that this Config
-	// leaves zero. Run then returns ErrSettings when those settings change. OwnKeys lists the keys, named as in agent.hcl,
-	// that no host block may set.
+	// AllowHostBlocks allows this host to be configured centrally, by "host" blocks that are applied to the mesh. They set
+	// only fields that are zero in this Config. When they change, Run returns ErrSettings. OwnKeys lists the agent.hcl keys
+	// that they may never set.
 	AllowHostBlocks bool
 	OwnKeys         []string
-	// HostPaths are the paths at and below which copies may mount: /srv/music, or /mnt/media:ro for
-	// read-only mounts.
+	// HostPaths lists the host directories that copies may mount, including their subdirectories. Examples: /srv/music, or
+	// /mnt/media:ro to allow only read-only mounts.
 	HostPaths []string
-	// ReflexUnits are the systemd units on which reflexes may act.
+	// ReflexUnits lists the systemd units on which self-healing rules (reflexes) may act.
 	ReflexUnits []string
-	// LocalRepairs are the command lines and systemd units that reflexes may use without a leader.
+	// LocalRepairs lists the command lines and systemd units that self-healing rules (reflexes) may use even when there is
+	// no leader.
 	LocalRepairs []string
-	// ReflexAddresses maps each network in which reflexes may claim addresses to its interface:
-	// 10.0.0.0/24 = eth0.
+	// ReflexAddresses lists the networks in which a reflex rule may give this host a floating IP address. It maps each
+	// network to the interface to use, such as 10.0.0.0/24 to eth0.
 	ReflexAddresses map[string]string
 	Lease           topology.Timers // the lease timers of singletons; default topology.DefaultTimers
 
@@ -86,9 +87,9 @@ type Config struct {
 	Version string
 	Built   time.Time // when the program was built; the agent creates no mesh while the clock shows an earlier time
 	Logger  *slog.Logger
-	// Collector is the command line of the process that collects the output of copies, such as the
-	// ganglion binary and "collector". Default: this program, if it has called RunHelper. Without a
-	// collector, copies write to files themselves, and can truncate them.
+	// Collector is the command line of the process that writes the output of copies to log files, for example
+	// {"/usr/bin/ganglion", "collector"}. The default is this program, if it has called RunHelper. Without a collector,
+	// copies write directly to their log files, so a copy could erase its own log.
 	Collector []string
 	Seams     Seams
 
@@ -116,12 +117,12 @@ type Seams struct {
 	Local   net.Listener         // replaces the Unix socket of the local API; the agent closes it
 	Accept  func(topology.Slice) // called with all accepted assignments, in order, before they are applied
 	// Serve simulates a voter that serves wrong assignments. If it returns true, the voter at once sends the returned
-	// assignments to host.
+	// assignments to the given host.
 	Serve func(host string) (topology.Slice, bool)
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
-	// Interfaces replaces the kernel as the place where claimed addresses are added and removed.
+	// Interfaces fakes the kernel calls that add floating IP addresses to network interfaces and remove them.
 	Interfaces addresses.Kernel
 	// HostStops reports whether the host is shutting down. If it is nil, the agent asks PID 1.
 	HostStops func() bool
@@ -133,18 +134,20 @@ type Seams struct {
 	NoWatch bool
 	// WatchDisk keeps the disk watch on in spite of NoWatch.
 	WatchDisk bool
-	// Disk is called before each check of the disk watch. A test blocks in it, or returns a write error.
+	// Disk is called before each disk health check. A test can block in it to simulate a hung disk, or return a write error.
 	Disk  func() error
 	Fstab string // in place of /etc/fstab
-	// RunProgram runs a live program in place of the sandbox. It gets the content of the executable.
+	// RunProgram replaces the sandbox that runs live programs, which are user programs that compute declarations. It
+	// receives the bytes of the executable and the program's input.
 	RunProgram func(program, view []byte) (output []byte, err error)
 	// CertificateLife is the validity period of the host certificates that this host signs; default 90 days.
 	CertificateLife time.Duration
-	// ClockError is added to the wall clock that this host reports and checks certificates by.
+	// ClockError simulates a wrong wall clock. The offset applies to the time in this host's reports and to certificate
+	// validation.
 	ClockError time.Duration
 	// Fault is called before a part of the agent works on an input. A test panics in it.
 	Fault func(part string, input any)
-	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
+	// Sample fakes the measurements that live programs take as input: app metrics, CPU, memory and sensor readings.
 	Sample func(api.SampleRequest) api.Samples
 	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
 	// or Driver, in which no ingress process runs.
@@ -226,7 +229,9 @@ func (c *Config) validate() error {
 			return err
 		}
 	}
-	if err := cmp.Or(c.checkNATS(), new(*c).checkEventStreamLimits()); err != nil { // check a copy, since a host block may still set the stream's limits
+	// Check the stream limits on a clone of the Config, because the check fills in defaults. The real fields must stay zero
+	// so that centrally declared host settings can still set them.
+	if err := cmp.Or(c.checkNATS(), new(*c).checkEventStreamLimits()); err != nil {
 		return err
 	}
 

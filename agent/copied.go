@@ -18,7 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// errRenamed ends the agent of a cloned host that has received an identity of its own, or has taken its old one back.
+// errRenamed makes the agent stop once an identity conflict with another machine is resolved. Either this host has joined
+// under a new name, or the other machine is gone and this host keeps the identity.
 var errRenamed = errors.New("the host has another identity")
 
 // clonedHost is the state of a machine whose identity another machine uses. The machine is not a member, and runs
@@ -30,9 +31,9 @@ type clonedHost struct {
 	links   *mesh.Links
 	runID   string
 	mu      sync.Mutex // held while the host gets a new identity or leaves
-	ended   bool       // whether run's result was sent on the channel changed; guarded by mu
+	ended   bool       // whether stopWithError has been called; guarded by mu
 	changed chan error // cap 1: receives the error that run returns
-	keyName string     // the host name for which the field key was generated; mu guards both
+	keyName string     // host name for which the join key below was generated; mu guards both
 	key     enrolment.Key
 }
 
@@ -56,7 +57,7 @@ func (c *clonedHost) handleRequest(r *http.Request) (any, error) {
 	return nil, c.conflictError()
 }
 
-// stopWithError makes run return the error why. A second call fails. The caller holds mu.
+// stopWithError ends clonedHost.run, which then returns the given error. A second call fails. The caller holds mu.
 func (c *clonedHost) stopWithError(why error) error {
 	if c.ended {
 		return errClaimed
@@ -92,8 +93,8 @@ func (c *clonedHost) findOriginalMachine(ctx context.Context) string {
 	return duplicate.FindOwner(ctx, c.links, c.runID, c.id.Peer().Host, c.Record, false)
 }
 
-// join gives this machine an identity of its own under another name. If req has the old name, the machine takes its old
-// identity back, provided that no other machine still uses it.
+// join resolves the identity conflict of a cloned machine. If the request has a new host name, the machine enrols with a new
+// identity. If it has the current name, the machine keeps its identity, provided that no other machine still uses it.
 func (c *clonedHost) join(ctx context.Context, req api.JoinRequest) (any, error) {
 	old := c.id.Credentials()
 	if req.Name == "" {
@@ -130,8 +131,8 @@ func (c *clonedHost) takeIdentityBack(ctx context.Context) error {
 	return c.agent.store.remove(fileDuplicate)
 }
 
-// enrolAs enrols this machine with a new name and key. It uses the cloned identity to create the join token, which the
-// user of any member may do.
+// enrolAs enrols this machine with a new name and key. It creates the join token itself, authenticating with the cloned
+// identity. That grants no extra rights: any host except a worker may create join tokens.
 func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 	token, err := c.createJoinToken(ctx)
 	if err != nil {
@@ -177,8 +178,8 @@ func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 	return st.remove(fileJoinKey)
 }
 
-// joinKey returns the key to enrol with under name. A retry gets the same key, because the mesh
-// may have enrolled it although the answer was lost.
+// joinKey returns the key for enrolling with the given host name. A retry gets the same key, because the earlier attempt may
+// have succeeded with only its response lost.
 func (c *clonedHost) joinKey(name string) (enrolment.Key, error) {
 	if c.keyName != name {
 		key, err := enrolment.NewKey(name)

@@ -14,7 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// copyEventRecorder records the events of copies with their causes, and passes them to the reflexes.
+// copyEventRecorder records the events of copies together with their causes. It also passes them to the engine that runs
+// self-healing rules (reflexes).
 type copyEventRecorder struct {
 	assignments *assignmentStore
 	boot        *rebootDetector

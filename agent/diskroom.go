@@ -17,8 +17,8 @@ import (
 // diskNote is the key of the host note about a disk that refuses writes.
 const diskNote = "disk"
 
-// raftLogFile is the file of this host's Raft log. While it has space to grow, the mesh can record the changes that free
-// a full disk: stopping, changing or deleting apps.
+// raftLogFile is the path of this host's Raft log. The disk monitor keeps space available for it to grow. Users free a full
+// disk by stopping, changing or deleting apps, and each of those needs a write to this log.
 const raftLogFile = dirRaft + "/raft/log.db"
 
 func (m *member) newDiskWatch() *room.Watch {

@@ -22,7 +22,8 @@ func enrol(ctx context.Context, cfg *Config, key enrolment.Key, seeds []string, 
 	return enrolment.Enrol(ctx, host, seeds, token)
 }
 
-// newJoinPort builds the port at which other hosts join. A join may make follower advertise another address.
+// newJoinPort builds the server that handles join requests from new hosts. If a new host cannot reach this host's advertised
+// address, the server may switch to another one through addressUpdater.
 func (m *member) newJoinPort(follower *advertisedAddressUpdater) *enrolment.Port {
 	return enrolment.NewPort(enrolment.PortConfig{
 		Listener: m.mux.Listener(trust.ALPNJoin), Self: m.self, Links: m.links, Raft: m.raft, GossipPort: m.ports.Gossip, Logger: m.log,
@@ -65,8 +66,8 @@ func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
 	return seeds
 }
 
-// saveMeshNetwork saves the IP network through which this joining host reaches peers, the addresses of existing members. It
-// does so only if the host would otherwise advertise an address in another network.
+// saveMeshNetwork records which local IP network leads to the mesh's existing members, so that this joining host advertises
+// an address in that network. It saves nothing if the default choice of address is already right.
 func (c *Config) saveMeshNetwork(st *store, peers []string) error {
 	if !c.addressMayChange {
 		return nil

@@ -72,8 +72,8 @@ func (a *Agent) checkIdentityName(id *trust.Identity) error {
 	return nil
 }
 
-// loadFoundingCommands returns the commands that the first host of a mesh must still commit. A damaged file
-// is harmless once the mesh has issued assignments, which proves that it was founded.
+// loadFoundingCommands reads the file with the initial Raft commands of a new mesh, which its first host must commit. If
+// this host already has assignments, those commands have been committed, so a damaged file is set aside without an error.
 func (a *Agent) loadFoundingCommands(id *trust.Identity) (cmds []topology.Command, err error) {
 	path := a.store.path(fileFounding)
 	if err = durable.Read(path, fileFormat, &cmds); err == nil {

@@ -16,7 +16,9 @@ import (
 // an action.
 func (m *member) loadFreezeState() (err error) {
 	watch, ask := m.watchFreezeRequest, m.store.path(fileFreezeRequest)
-	if m.self.Worker() { // no freeze requests on a worker: other hosts ignore them, so no thaw would follow
+	// A worker does not accept a local freeze request. Other hosts would never learn of that freeze, so nobody would lift
+	// it.
+	if m.self.Worker() {
 		ask = ""
 	}
 	if m.cfg.Seams.NoWatch {
@@ -71,7 +73,9 @@ func (m *member) freezeChanged(before, after *freeze.View) {
 	if m.copies != nil {
 		m.copies.Look()
 	}
-	if m.reflexes != nil { // on a thaw, reflexes end the effects that the freeze had kept in place
+	// Floating IP addresses stay on their host during a freeze. Once it is lifted, release those that no rule needs any
+	// more.
+	if m.reflexes != nil {
 		m.reflexes.FreezeChanged()
 	}
 }

@@ -33,9 +33,8 @@ var runsHelpers atomic.Bool
 //	PROGRAM collector DIR   collects the output of copies
 //	PROGRAM upgrade-guard DIR   installs another release of the package ganglion
 //
-// If the program has not called RunHelper, the agent starts no helper process from it. A copy that needs one of the first
-// five helpers then does not start or is not paused, with a reason that mentions RunHelper. For the collector, see
-// Config.Collector.
+// If the program never calls RunHelper, the agent does not re-execute it. Work that needs keeper, enter, pause-guard,
+// forwarder or ingress then fails with an error that mentions RunHelper. For the collector, see Config.Collector.
 func RunHelper() {
 	var err error
 	switch args := os.Args; {
@@ -69,8 +68,8 @@ func RunHelper() {
 	os.Exit(0)
 }
 
-// helperProgram is the path of the program that runs the helper processes. After an upgrade the
-// path leads to the newer binary. Empty: the program has not called RunHelper.
+// helperProgram is the path of this executable, which the agent re-executes to start helper processes. After an upgrade, the
+// path points to the new binary. It is empty if RunHelper was never called.
 type helperProgram string
 
 func findHelperProgram() (helperProgram, error) {

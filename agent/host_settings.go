@@ -18,23 +18,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// ErrSettings is returned by Run when AllowHostBlocks is set and the host blocks for this host have changed. A new agent
-// with the same Config applies the new settings.
+// ErrSettings is returned by Run when this host's centrally declared settings have changed (see Config.AllowHostBlocks).
+// Start a new agent with the same Config to apply them.
 var ErrSettings = errors.New("the host blocks of this host have changed")
 
-// settingsDelay is the minimum time that an agent runs in its mesh before it acts on changed host blocks. Hosts restart for
-// new settings in turn, so it also delays the next host. The agent renews its leases meanwhile.
+// settingsDelay is how long a newly started agent waits before it checks its centrally declared settings. This gives it time
+// to renew its leases between two restarts. It also paces a rolling change of settings, since the next host restarts only
+// after this one reports that it is up to date.
 const settingsDelay = 2 * time.Second
 
-// hostBlockState records what host blocks have added to a Config.
+// hostBlockState records which parts of a Config come from agent.hcl, and which from central settings. Users declare central
+// settings in "host" blocks that they apply to the mesh.
 type hostBlockState struct {
-	ownConfig *Config // the Config without host blocks; nil if the host accepts none
+	ownConfig *Config // the Config before central settings were merged in; nil if they are disabled
 	source    hostconfig.Source
 	atStart   intent.Host // the result of Config.asHostBlock when the agent started
-	fault     string      // why a setting from a host block could not be applied; empty if all were
+	fault     string      // why a centrally declared setting could not be applied; empty if all were
 }
 
-// settingsReport returns the host's settings for its report, or nil if the host accepts no host blocks.
+// settingsReport returns what the leader needs to know of this host's settings: the revision in effect, and the keys that
+// are set locally. It returns nil if the host does not accept central settings.
 func (d hostBlockState) settingsReport(given uint64) *topology.SettingsReport {
 	if d.ownConfig == nil {
 		return nil
@@ -42,7 +45,8 @@ func (d hostBlockState) settingsReport(given uint64) *topology.SettingsReport {
 	return &topology.SettingsReport{Given: given, Own: d.source.Own}
 }
 
-// withHostBlock returns c plus those keys of the host block h that c does not set itself.
+// withHostBlock returns the Config with the centrally declared settings merged in. Values that are set locally take
+// precedence.
 func (c Config) withHostBlock(h intent.Host) Config {
 	c.hostBlocks = hostBlockState{ownConfig: new(c), source: hostconfig.Source{Blocks: true}}
 	on := func(b *bool) bool { return b != nil && *b }
@@ -66,7 +70,8 @@ func (c Config) withHostBlock(h intent.Host) Config {
 	return c
 }
 
-// dropForbiddenLocalRepairs removes those local_repairs of a host block that the keys in agent.hcl forbid.
+// dropForbiddenLocalRepairs keeps the central local_repairs setting from bypassing the host's own agent.hcl. It drops
+// commands if that file turns allow_run off. It drops systemd units if that file has a reflex_units list without them.
 func (c *Config) dropForbiddenLocalRepairs() {
 	own := c.hostBlocks.source.Own
 	if slices.Contains(own, "local_repairs") {
@@ -93,7 +98,7 @@ func setUnlessConfiguredLocally[T any](c *Config, key string, field *T, value T)
 	}
 }
 
-// asHostBlock returns the keys of c that a host block can set.
+// asHostBlock returns the current values of all settings that can be declared centrally.
 func (c Config) asHostBlock() intent.Host {
 	return intent.Host{
 		Labels: c.Labels, AllowRun: &c.AllowRun, AllowReboot: &c.AllowReboot, AllowUpgrade: &c.AllowUpgrade,
@@ -102,25 +107,26 @@ func (c Config) asHostBlock() intent.Host {
 	}
 }
 
-// applyHostBlocks adds the host blocks in the stored assignments to the configuration, so that they apply after a boot
-// even without a leader.
+// applyHostBlocks merges the centrally declared host settings into the agent's configuration. It reads them from the
+// assignments on disk, so they apply after a boot even without a leader.
 func (a *Agent) applyHostBlocks() {
 	if a.cfg.AllowHostBlocks {
 		var held storedAssignments
 		err := durable.Read(a.store.path(fileAssignments), fileFormat, &held)
 		if err != nil || a.storedAdmission == nil || held.MeshID != a.storedAdmission.id.Credentials().MeshID {
-			held.Settings = nil // use no host blocks; a damaged file is reported later, when the member loads it
+			held.Settings = nil // use no central settings; assignmentStore.restore reports a damaged file
 		}
 		a.cfg = a.cfg.withHostBlock(held.Settings.Get().Spec)
 		a.cfg.hostBlocks.atStart = a.cfg.asHostBlock()
 	}
-	if err := a.cfg.checkEventStreamLimits(); err != nil { // a host block enabled the stream, and the bounds in agent.hcl are invalid
+	// A central setting has enabled the NATS event stream, but its limits in agent.hcl are invalid. Run without the stream.
+	if err := a.cfg.checkEventStreamLimits(); err != nil {
 		a.cfg.NATSStream, a.cfg.hostBlocks.fault = false, err.Error()
 	}
 }
 
-// openHTTP opens the port of the setting http. If the setting comes from a host block, a failure is only recorded and
-// the agent still starts.
+// openHTTP opens the port for metrics and health checks, if one is configured. If the address was declared centrally rather
+// than in agent.hcl, a failure is only recorded and the agent still starts.
 func (a *Agent) openHTTP() (err error) {
 	c := &a.cfg
 	if c.HTTP == "" {
@@ -139,7 +145,8 @@ func (a *Agent) openHTTP() (err error) {
 	return err
 }
 
-// settingsWatch ends the agent with ErrSettings when its assignments contain changed host blocks.
+// settingsWatch stops the agent with ErrSettings when this host's centrally declared settings change, so that it restarts
+// with the new values.
 type settingsWatch struct {
 	hostBlocks  hostBlockState
 	assignments *assignmentStore

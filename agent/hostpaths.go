@@ -23,7 +23,9 @@ func (m *member) newHostPathsGuard() *hostpaths.Guard {
 	}
 	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Driver == nil {
 		if dir, err := d.SecretFiles().Dir(workload.CopyID{App: "app"}); err == nil {
-			closed[filepath.Join(dir, "../../..")] = 0o755 // the root directory of all secret files, which does not always exist
+			// Forbid mounts of the directory tree that holds all secret files. The mode is used to create that directory if
+			// it is missing.
+			closed[filepath.Join(dir, "../../..")] = 0o755
 		}
 	}
 

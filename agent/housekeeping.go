@@ -26,7 +26,8 @@ import (
 // housekeepingEvery is how often the host looks for files of deleted apps.
 const housekeepingEvery = 30 * time.Second
 
-// housekeeper removes the files of deleted apps, and updates the host notes that depend on time.
+// housekeeper periodically removes the files of deleted apps. It also refreshes host warnings, such as the one about an
+// expiring CA.
 type housekeeper struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -57,7 +58,7 @@ func (h *housekeeper) run(ctx context.Context) error {
 	return nil
 }
 
-// certificateNotice is how long before the mesh's CA expires the host shows a note about it.
+// certificateNotice is how far in advance a host warns that the mesh's CA will expire.
 const certificateNotice = 90 * 24 * time.Hour
 
 // caExpiryWarning returns a warning if the mesh's CA expires within certificateNotice, and "" otherwise. The host's own

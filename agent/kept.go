@@ -13,9 +13,9 @@ import (
 // no list, are never removed.
 type copyDirs map[topology.CopyKey]uint64
 
-// withAssignedCopies returns k plus entries for the placed copies, and for the copies whose volumes they borrow. An existing
-// entry keeps its Raft index, if it has one. A directory of a deleted app of the same name thus stays listed as that app's
-// until it is removed.
+// withAssignedCopies returns a new list that also has the directories that the assignments use, including shared volumes of
+// other apps. It never overwrites a known Raft index. So if an app is deleted and declared again, its old directory is still
+// recognised as stale.
 func (k copyDirs) withAssignedCopies(placed []topology.Assignment) copyDirs {
 	next := maps.Clone(k)
 	if next == nil {
@@ -60,7 +60,8 @@ func (s *assignmentStore) updateCopyDirs(change func(copyDirs)) error {
 	return s.save(held)
 }
 
-// forgetCopyDirs drops purged directories from the list. Copies that were placed since stay listed.
+// forgetCopyDirs drops purged directories from the list. It keeps an entry if the copy has been assigned to this host again
+// in the meantime.
 func (s *assignmentStore) forgetCopyDirs(purged copyDirs) error {
 	return s.updateCopyDirs(func(k copyDirs) {
 		maps.DeleteFunc(k, func(key topology.CopyKey, created uint64) bool {

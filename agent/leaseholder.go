@@ -123,7 +123,8 @@ func (t *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sent leas
 	}
 }
 
-// extend passes a lease's new deadline to the address keeper, or for a singleton to the copy manager.
+// extend passes a lease's new deadline to the component that enforces it. That is the address manager for a floating IP
+// address, and the copy manager for a singleton.
 func (t *leaseHolder) extend(ctx context.Context, ref topology.LeaseRef, until time.Duration) error {
 	if topology.IsAddress(ref.App) {
 		return t.reflexes.Addresses().Extend(ref.App, ref.Token, until)

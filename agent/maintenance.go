@@ -12,12 +12,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// MaintenanceFunc carries out this host's step of ganglion reboot or ganglion upgrade. It returns nil once the step is under
-// way. An error fails the whole maintenance, with that reason. The agent calls it at most once for an order, but calls it
-// again after a restart if the order is still due. If an upgrade was rolled back, that second call returns the reason.
+// MaintenanceFunc reboots or upgrades this host when its turn comes in "ganglion reboot" or "ganglion upgrade". It returns
+// nil once the work has started. An error fails the whole operation. Each run of the agent calls it at most once per
+// instruction, so a restarted agent repeats a pending instruction. If the upgrade was rolled back, the repeated call returns
+// the reason.
 type MaintenanceFunc func(context.Context, topology.MaintenanceOrder) error
 
-// newMaintenanceRunner builds the runner of maintenance orders. The package cache must be open.
+// newMaintenanceRunner builds the component that reboots or upgrades this host when the leader asks for it. The package
+// cache must be open.
 func (m *member) newMaintenanceRunner() *maintenance.Runner {
 	format := installedPackageFormat(m.cfg)
 	upgrader := maintenance.NewUpgrader(maintenance.UpgraderConfig{

@@ -49,7 +49,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The directories of a member below data_dir.
+// The subdirectories of data_dir that a host uses once it belongs to a mesh.
 const (
 	dirIdentity = "identity"
 	dirLeft     = "identity.left" // the identity of a mesh that this host is leaving
@@ -64,8 +64,9 @@ const (
 	dirUpgrade    = "upgrade"
 	dirRestic     = "restic"      // the cache of restic
 	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
-	dirLoads      = "loads"       // backup dumps that restored copies load while they run
-	dirProofImage = "proof-image" // container image for verifying a backup with a program installed on the host
+	dirLoads      = "loads"       // database dumps from backups, while they are imported into restored copies
+	// This directory holds the container image for restore tests of apps that have no image of their own.
+	dirProofImage = "proof-image"
 )
 
 // member is this host as part of one mesh. It builds the parts of the agent, wires them together, and runs them until
@@ -78,7 +79,7 @@ type member struct {
 	founding []topology.Command // the commands that a new mesh must still commit
 	log      *slog.Logger
 
-	// Connections to the other hosts.
+	// This host's identity and its networking: ports, gossip, Raft and connections to other hosts.
 	self      *mesh.Self
 	ports     Ports
 	network   netip.Prefix // preferred network for the advertised address, as read from fileNetwork at startup
@@ -135,7 +136,7 @@ type member struct {
 	nats      *natsserver.Slot
 	stream    *events.Stream // JetStream stream of events; nil if nats_stream is off
 
-	// The roles of this host in the mesh.
+	// The control plane: the leader's loop, the background services around it, and the API server.
 	leader   *leader.Leader
 	programs *programs.Runner
 	backups  *backups.Keeper
@@ -178,8 +179,9 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	}
 	m.buildMeshClients()
 
-	// Load the freeze state before the assignments, which list the removed hosts. A freeze thus stays in force even if the
-	// host that issued it has since been removed.
+	// The freeze state, an operator's pause of automatic actions, must load before the assignments. The assignments revoke
+	// the keys of removed hosts. A stored freeze that such a host had signed would then be rejected, and so be lifted by
+	// accident.
 	for _, open := range []func() error{m.cache.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.openWorkloadParts} {
 		if err := open(); err != nil {
 			return nil, err
@@ -204,7 +206,8 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	return m, nil
 }
 
-// run runs the member until ctx ends, a part fails, or the host has left.
+// run starts all components that this host needs as a mesh member. It returns when ctx ends, a component fails, or the host
+// has left the mesh.
 func (m *member) run(ctx context.Context) error {
 	api := &http.Server{
 		Handler:           m.api,
@@ -317,8 +320,8 @@ func (m *member) run(ctx context.Context) error {
 	return errors.Join(err, m.events.recorder.Close())
 }
 
-// commitMeshCreation commits the commands that create a new mesh with this host as its first, and then deletes their file.
-// It runs at each start of the agent until that has succeeded.
+// commitMeshCreation commits the initial Raft commands of a mesh that this host has created. The commands are kept in a file
+// until all are committed, so a restarted agent tries again.
 func (m *member) commitMeshCreation(ctx context.Context) error {
 	var retry sleep.Backoff
 	for _, cmd := range m.founding {
@@ -348,11 +351,12 @@ func (m *member) commitMeshCreation(ctx context.Context) error {
 	return nil
 }
 
-// partAssignments is the name under which a panic in applying assignments is reported (S14).
+// partAssignments is the component name under which a panic in applyAssignments is reported.
 const partAssignments = "assignments"
 
-// applyAssignments passes new assignments to every part of the agent. It pins packages and mutes reflexes before any
-// copy starts or stops.
+// applyAssignments passes new assignments to every component of the agent. Two steps come before any copy starts or stops.
+// Needed packages are protected from eviction. Self-healing rules are notified, so that they do not mistake the deployment
+// for a failure.
 func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	_ = m.panics.Do(partAssignments, now, func() { // the guard reports a panic, and the next assignments are still applied
 		m.cache.updateWantedPackages()

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// monitor serves metrics and health on the port of the setting http. The port is open before the host has a mesh. A nil
-// monitor means that http is off.
+// monitor is the HTTP server for metrics and health checks. It listens on Config.HTTP, even before the host joins a mesh. It
+// is nil if no address is configured.
 type monitor struct {
 	listener net.Listener
 	exporter *metrics.Exporter
@@ -119,7 +119,8 @@ func meshMetrics(in health.Input, obs topology.Observations, peers []consensus.P
 	return out
 }
 
-// reflexesOf lists the reflexes of a host. An app's reflex is listed once for each copy.
+// reflexesOf lists the self-healing rules (reflexes) that are assigned to a host. A rule that belongs to an app appears once
+// for each of the app's copies.
 func reflexesOf(a topology.HostAssignments) (out []metrics.Reflex) {
 	for _, r := range a.Reflexes {
 		out = append(out, metrics.Reflex{Name: r.Name})

@@ -24,7 +24,9 @@ type GossipTransport = gossip.Transport
 // meshDialer returns the Network through which this agent calls mesh ports. port is its own mesh port.
 func (c *Config) meshDialer(port int) Network {
 	advertised, err := netip.ParseAddr(c.Advertise)
-	if err != nil || c.addressMayChange || c.Seams.Network != nil { // no local shortcut for a dynamic address: it may pass to another host
+	// Do not redirect connections for the advertised address to this host. An address that is not fixed may later belong to
+	// another host.
+	if err != nil || c.addressMayChange || c.Seams.Network != nil {
 		return c.network()
 	}
 	bind, _ := netip.ParseAddr(c.Bind)

@@ -32,8 +32,8 @@ func (m *member) newNotifier() *notifier.Notifier {
 	})
 }
 
-// healthInput returns the leader's view of the mesh, its hosts and its apps. It reports false on other hosts, and while
-// a new leader still waits for reports, when all apps would look degraded.
+// healthInput returns the leader's view of the mesh, its hosts and its apps. The result ok is false if this host is not the
+// leader. It is also false just after an election, because every app looks degraded until the hosts have reported.
 func (m *member) healthInput(ctx context.Context, state *topology.State) (in health.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
 		in.Mesh, in.Hosts, in.Apps = m.api.Describe(ctx, state)

@@ -51,8 +51,9 @@ func newVoterOverloadWatch(m *member) voterOverloadWatch {
 	return voterOverloadWatch{meter: &m.load, hosts: m.pool.Size, hasLeader: m.router.Contact.Holds, log: m.log}
 }
 
-// observeHandshake passes the duration of a TLS handshake to the meter. It does so only while no leader answers, so that
-// one hung host does not slow down a working mesh.
+// observeHandshake treats a slow TLS handshake as a sign of overloaded voters, which makes this agent slow down its periodic
+// work. Handshakes are ignored while the leader answers. In that case the mesh works, and the delay more likely comes from a
+// single hung host.
 func (w voterOverloadWatch) observeHandshake(took time.Duration) {
 	if w.hosts() > gossip.SmallMesh && !w.hasLeader() && w.meter.Handshake(took) {
 		w.log.Info("pace changed by how late other hosts answer", "slowdown", w.meter.Slowdown())

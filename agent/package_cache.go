@@ -90,8 +90,8 @@ func (k *packageCache) setDiskShortageNote(short bool) {
 	k.notes.Set(health.HostFault, "packages", text)
 }
 
-// updateWantedPackages tells the package keeper which packages this host needs now. It runs before the copies get new
-// assignments, so that their packages cannot be evicted.
+// updateWantedPackages gives the package manager the list of packages that this host needs now. It runs before the copies
+// get new assignments, so that their packages cannot be evicted.
 func (k *packageCache) updateWantedPackages() {
 	k.updating.Lock()
 	defer k.updating.Unlock()
@@ -107,7 +107,7 @@ func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology
 	add := func(run intent.Run, unpack bool) {
 		ref, ok, err := packages.RefOf(run)
 		if !ok || err != nil {
-			return // the package keeper's Get reports an invalid reference
+			return // an invalid reference is reported later, when a copy asks for the package
 		}
 		w.Pinned[ref.Digest] = true
 		if unpack {
@@ -128,9 +128,9 @@ func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology
 	}
 }
 
-// addVoterShareOfPackages adds the packages that this voter must store. The packages of apps, named images and live programs
-// are spread over the voters. Packages that fall to other voters are only pinned, so that they stay if they are already
-// here.
+// addVoterShareOfPackages adds the packages that this host must store because it is a voter. Each package in use is
+// replicated on a subset of the voters. A voter does not download packages that are assigned to other voters, but protects
+// them from eviction if it already has them.
 func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	node := k.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
@@ -140,7 +140,9 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	var voters []string
 	peers := node.Status().Peers
 	for _, p := range peers {
-		if p.Voter || len(peers) <= packages.Holders { // count non-voters in a tiny mesh: the second of two hosts may have to recover it
+		// In a very small mesh, non-voters store packages too. A mesh of two hosts has one voter, and must be recoverable
+		// from the other host if that voter dies.
+		if p.Voter || len(peers) <= packages.Holders {
 			voters = append(voters, p.ID)
 		}
 	}
@@ -158,12 +160,15 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	}
 	all = append(all, state.StandingPackages()...)
 
-	for _, p := range state.Programs() { // every voter stores live programs, so that a new leader need not fetch them
+	// The leader runs these user-supplied programs. Every voter stores their binaries, so that a new leader need not
+	// download them first.
+	for _, p := range state.Programs() {
 		if d, ok := p.Binaries[runtime.GOARCH]; ok {
 			w.Stored = append(w.Stored, packages.Ref{Digest: artifact.Digest(d)})
 		}
 	}
-	if m := state.Maintenance(); m.Active() { // every voter stores the upgrade packages, since voters go down one at a time
+	// Every voter stores the packages of a rolling upgrade, so that they stay available while any one voter restarts.
+	if m := state.Maintenance(); m.Active() {
 		for _, p := range m.Packages {
 			if d, err := artifact.ParseDigest(p.Digest); err == nil {
 				w.Stored = append(w.Stored, packages.Ref{Digest: d})
@@ -282,9 +287,9 @@ func mapNotFoundToAbsent(err error) error {
 	return err
 }
 
-// verifyBeforeUnpack checks a package's signature against the assignments before the package is unpacked. The leader checked
-// the signature when the app was declared; this check covers the bytes that are about to run. An unpacked package is not
-// checked again, so no running copy depends on the check.
+// verifyBeforeUnpack verifies a downloaded package with the signature and public key that the leader sent in the
+// assignments. The leader checked the signature when the app was declared; this second check covers the bytes on this host.
+// It runs only before unpacking, so a failure never stops a running copy.
 func (k *packageCache) verifyBeforeUnpack(_ context.Context, d artifact.Digest) error {
 	sig, err := k.assignments.Current().Admission(string(d))
 	switch {

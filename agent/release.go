@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// ReleaseUnits ends all throttles that reflexes have put on this host's systemd units. It also removes the service
-// addresses, their names and the networks of copies. Uninstalling the ganglion package calls it, since no agent would
-// clean up later. It fails while an agent uses the data directory.
+// ReleaseUnits undoes the agent's changes to the host when ganglion is uninstalled. It lifts the resource limits that
+// self-healing rules have put on systemd units. It also removes the service addresses, their DNS names and the networks of
+// copies. It fails while an agent uses the data directory.
 func ReleaseUnits(ctx context.Context, cfg Config) error {
 	if err := cfg.validate(); err != nil {
 		return err

@@ -24,7 +24,9 @@ func (m *member) newReporter(down *shutdownHandler, settings *settingsWatch) *re
 		ReportNow: m.reportNow, Logger: m.log, ClockTolerance: leader.ClockTolerance,
 		OnAck: m.applyReportAck, OnNewLeader: newVoterOverloadWatch(m).observeElection,
 		Survey: func() (api.Report, func()) {
-			leaving := down.leaving.Load() // read first, so that only a report built after leaving was set counts
+			// Shutdown waits until the leader has received a report with this host's final state. Read the flag before
+			// building the report, so that an earlier report is not mistaken for that one.
+			leaving := down.leaving.Load()
 			return survey.report(), func() { down.reported.Store(leaving) }
 		},
 	})

@@ -59,8 +59,9 @@ type hostReportBuilder struct {
 	unready map[string]leader.Unready // copies that are not ready, by id
 }
 
-// startingFor is how long a host reports that it is starting. A new agent needs that time to detect its host's troubles
-// again, most of which are kept only in memory. A reflex with a long "for" extends the time, up to undecidedFor.
+// startingFor is how long a restarted agent marks its reports as "starting". It needs that time to detect the host's
+// problems again, since most are kept only in memory. If a reflex rule must observe its condition for longer, the period
+// extends up to undecidedFor.
 const (
 	startingFor  = time.Minute
 	undecidedFor = 15 * time.Minute
@@ -77,7 +78,9 @@ func totalMemory() int64 {
 
 // report returns the current state of the host. The reporter adds the protocol's own fields, such as Seq.
 func (r *hostReportBuilder) report() api.Report {
-	ended := r.copies.Ended() // read first, so that no lease is listed as ended while the survey shows its copy running
+	// Read the ended leases before the states of the copies. Otherwise the report could list a lease as ended and its copy
+	// as still running.
+	ended := r.copies.Ended()
 	all, index := r.copies.Survey()
 	done, left := r.decommission.CleanupState(index)
 	rep := api.Report{
@@ -101,7 +104,7 @@ func (r *hostReportBuilder) report() api.Report {
 	}
 
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
-	if own := r.cfg.hostBlocks.ownConfig; own != nil { // report only local labels; the leader adds those from host blocks
+	if own := r.cfg.hostBlocks.ownConfig; own != nil { // report only local labels; the leader adds the centrally declared ones
 		rep.Labels, rep.Settings = own.Labels, r.cfg.hostBlocks.settingsReport(r.settings.given.Load())
 	}
 	rep.Maintenance = r.maintainer.Report()
@@ -115,7 +118,9 @@ func (r *hostReportBuilder) report() api.Report {
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
-	if !r.shutdown.begun.Load() { // omit the boot id during shutdown, so that the leader grants this host no lease
+	// The leader grants leases only to a host that reports its boot id. Omit the id during shutdown, so that this host gets
+	// no new lease.
+	if !r.shutdown.begun.Load() {
 		rep.Kernel, _ = r.self.Clock()
 	}
 

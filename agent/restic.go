@@ -29,7 +29,7 @@ func (p *resticProbe) isInstalled(now time.Time) bool {
 	return p.found
 }
 
-// watchResticVersion sets a host note while this host needs restic and the installed version is too old. It asks for the
+// watchResticVersion shows a host warning while this host needs restic and the installed version is too old. It asks for the
 // version again only when the executable has changed.
 func (m *member) watchResticVersion(ctx context.Context) error {
 	var asked os.FileInfo

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 )
 
-// hostSecrets are the two parts that handle secrets on a host.
+// hostSecrets groups this host's vault of encryption keys and its cache of secret values.
 type hostSecrets struct {
 	vault *secrets.Vault // holds the keys that encrypt secrets, while the host runs a Raft server
 	cache *secrets.Cache // holds the secret values that this host's copies use

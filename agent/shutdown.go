@@ -23,14 +23,17 @@ const (
 	shutdownAsk    = 2 * time.Second  // how long to wait for PID 1 to say whether the host is shutting down
 	shutdownStop   = 20 * time.Second // how long to wait for singleton copies to stop
 	shutdownReport = 3 * time.Second  // how long to wait for the leader to take the leases back
-	shutdownRound  = 10 * time.Second // how long to wait for a last sync of the singletons' mirrors; counts towards shutdownStop
-	shutdownMove   = time.Second      // how long to wait for floating addresses to move to other hosts
-	shutdownPoll   = 20 * time.Millisecond
+	// shutdownRound limits the wait for the stopped singletons' final data to reach their mirrors. That wait also ends once
+	// the whole shutdown has lasted for shutdownStop.
+	shutdownRound = 10 * time.Second
+	shutdownMove  = time.Second // how long to wait for floating addresses to move to other hosts
+	shutdownPoll  = 20 * time.Millisecond
 )
 
-// shutdownHandler releases the leases of singletons and addresses when the agent ends because its host shuts down. If only the
-// agent is stopped, it releases just the addresses, whose leases would soon expire. If the agent restarts, it does
-// nothing.
+// shutdownHandler hands back this host's leases when the agent exits, so that other hosts can take over at once. If the host
+// is shutting down, it releases the leases of singletons and of floating IP addresses. If only the agent is being stopped,
+// it releases just the addresses, because stopping the agent is not a request to stop apps. If the agent is restarting, it
+// keeps all leases.
 type shutdownHandler struct {
 	cfg         *Config
 	assignments *assignmentStore
@@ -44,10 +47,11 @@ type shutdownHandler struct {
 
 	begun    atomic.Bool // the host's shutdown has begun, so it accepts no new lease
 	leaving  atomic.Bool // the host is giving up its floating addresses, and requests no more
-	reported atomic.Bool // a leader has received a report made after leaving was set
+	reported atomic.Bool // the leader has learned that this host is giving up its floating addresses
 }
 
-// run waits until ctx ends, and then releases the leases. It must be stopped before the parts that report and renew.
+// run waits until ctx ends, and then releases the leases. That needs host reports and lease renewals, so stop this service
+// before those two.
 func (s *shutdownHandler) run(ctx context.Context) error {
 	<-ctx.Done()
 	ctx = context.WithoutCancel(ctx)
@@ -92,7 +96,8 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 	return nil
 }
 
-// isAnyFreezeActive reports whether a freeze might keep all hosts from claiming an address again.
+// isAnyFreezeActive reports whether an operator has paused automatic actions for the mesh or for an app on this host. If so,
+// other hosts might not be allowed to take over a floating address that this host releases.
 func (s *shutdownHandler) isAnyFreezeActive() bool {
 	return s.frozen("").Frozen || slices.ContainsFunc(s.assignments.Current().Assignments, func(a topology.Assignment) bool {
 		return s.frozen(a.Placement.App).Frozen
@@ -114,8 +119,8 @@ func (s *shutdownHandler) isAddressMoving() bool {
 	})
 }
 
-// awaitNoLeases waits up to longest until list returns no leases, and reports whether that happened. It ignores frozen
-// apps, which keep their leases.
+// awaitNoLeases polls listLeases until no lease is left, and returns false on a timeout. It ignores the leases of frozen
+// apps, which are not released.
 func (s *shutdownHandler) awaitNoLeases(ctx context.Context, longest time.Duration, list func() []topology.HeldLease) bool {
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()

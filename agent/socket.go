@@ -41,7 +41,7 @@ func (a *Agent) localAPI() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m := a.member.Load()
 		if m == nil && a.clone == nil && (a.storedAdmission != nil || a.cfg.Init && checkClockAfterBuild(time.Now(), a.cfg.Built) == nil) {
-			select { // the host has or is creating a mesh, so wait for the member to start
+			select { // the agent is still starting its mesh components, so wait for the full API
 			case <-a.memberDecided:
 			case <-r.Context().Done():
 			}

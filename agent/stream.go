@@ -20,8 +20,8 @@ func (c *Config) checkEventStreamLimits() error {
 	return c.NATSStreamBounds.Check()
 }
 
-// eventStreamReplicaConfig returns the settings for this host's replica of the event stream, or nil unless the stream is on the
-// embedded NATS servers.
+// eventStreamReplicaConfig returns the settings for this host's replica of the event stream. It returns nil if the stream is
+// disabled or is stored on external NATS servers.
 func (m *member) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 	if !m.cfg.NATSStream || len(m.cfg.NATS) > 0 {
 		return nil
@@ -32,7 +32,8 @@ func (m *member) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 // openEventStream builds the client of the event stream if nats_stream is on. It deletes a replica that is no longer used.
 func (m *member) openEventStream() (err error) {
 	external := len(m.cfg.NATS) > 0
-	// Keep the replica if no assignments are stored: a host block in the lost assignments may have enabled the stream.
+	// The stream can be enabled by central settings, which arrive with the assignments. Without stored assignments, it is
+	// unknown whether the stream is enabled, so keep the replica.
 	unknown := m.cfg.AllowHostBlocks && m.assignments.Current().MeshID == ""
 	if !m.cfg.NATSStream && !unknown || external {
 		if err := os.RemoveAll(m.store.path(dirStream)); err != nil {

@@ -57,8 +57,8 @@ func toAPITraffic(t proxy.Traffic) api.Traffic {
 	return out
 }
 
-// newTrialRequestCounter returns the counter of the requests to app versions that are on trial. changed must be
-// services.Directory.Changed, which follows both the names table and the assignments.
+// newTrialRequestCounter builds the counter of ingress requests by which a rollout judges a new app version. Pass
+// services.Directory.Changed, because the counter must wake up when either the service table or the assignments change.
 func (m *member) newTrialRequestCounter(changed func() <-chan struct{}) *trials.Counter {
 	return &trials.Counter{
 		Apps: func() map[string]names.App {

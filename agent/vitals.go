@@ -41,7 +41,8 @@ func (m *member) shareVitals(ctx context.Context) error {
 	}
 }
 
-// minPauseGap is how late the agent must wake up to emit HostPaused: the host was suspended or starved of CPU.
+// minPauseGap is the threshold for the HostPaused event. If a timer fires at least this late, the host was suspended or
+// starved of CPU.
 const minPauseGap = 2 * time.Second
 
 // vitalsEventEvery is how often a host's vitals become an event: rarely, so that they do not

@@ -65,8 +65,8 @@ func (m *member) buildMeshClients() {
 	m.nats = m.newNATS()
 }
 
-// permitLiveProgramOutput checks the declarations that a live program has produced. It returns an error if an apply of the
-// same declarations would be refused.
+// permitLiveProgramOutput checks declarations that a user's program has generated, such as an autoscaler. It returns an
+// error if the given operator would not be allowed to apply them by hand.
 func (m *member) permitLiveProgramOutput(op api.Operator, state *topology.State, in intent.Intents) error {
 	return cmp.Or(server.Permit(op, state, in), server.CheckPublished(state, m.pool.Members, in))
 }
@@ -79,8 +79,8 @@ func (m *member) newNATS() *natsserver.Slot {
 	})
 }
 
-// openWorkloadParts builds the leader, the copies, the reflexes and the service addresses, and resumes
-// the stored assignments.
+// openWorkloadParts builds the components that schedule and run apps, such as the leader's loop, the copy manager and
+// service networking. It then passes them the assignments that were stored on disk.
 func (m *member) openWorkloadParts() error {
 	table, err := services.OpenReplica(m.store.path(fileNames), m.log)
 	if err != nil {
@@ -155,7 +155,7 @@ func (m *member) openWorkloadParts() error {
 	}
 
 	if stored := m.assignments.Current(); stored.MeshID != "" {
-		_ = m.panics.Do(partAssignments, stored, func() { // the guard reports a panic, and the copies keep running
+		_ = m.panics.Do(partAssignments, stored, func() { // Do recovers and reports a panic, so the agent starts anyway
 			m.cache.updateWantedPackages()
 			m.secrets.cache.Want(stored)
 			m.mirrors.Set(stored)

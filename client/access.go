@@ -39,7 +39,7 @@ func (c *Client) Keys(ctx context.Context) (api.KeyStatus, error) {
 	return st, err
 }
 
-// RotateKey begins to replace the gossip key. Keys shows the progress.
+// RotateKey starts a rotation of the gossip encryption key. Call [Client.Keys] to follow its progress.
 func (c *Client) RotateKey(ctx context.Context) (api.KeyStatus, error) {
 	return postOnce[api.KeyStatus](ctx, c, "/v1/keys/rotate", nil)
 }

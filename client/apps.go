@@ -17,7 +17,7 @@ func (c *Client) Apps(ctx context.Context) ([]AppStatus, error) {
 	return list, err
 }
 
-// Status returns the status of an app. An app that is not declared has the code api.CodeNotFound.
+// Status returns the status of an app. If there is no such app, it returns an error with the code api.CodeNotFound.
 func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
 	if err := intent.CheckName(app); err != nil {
 		return AppStatus{}, api.Invalidf("status: %w", err)
@@ -29,8 +29,9 @@ func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
 	return list[0], nil
 }
 
-// StatusAfter returns the status of one app as a one-element list, or of all apps if app is empty. If after is the cursor of
-// an earlier answer, it first waits until something may have changed. Use Watch to follow changes continuously.
+// StatusAfter long-polls the status of one app, or of all apps if the name is empty. Given the cursor from a previous call,
+// it waits until something may have changed. With an empty cursor it returns at once. Use Watch to follow changes
+// continuously.
 func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []AppStatus, cursor string, err error) {
 	list, head, err := c.fetchStatus(ctx, queryOf("app", app, "after", after))
 	return list, head.Get(api.HeaderCursor), err
@@ -52,8 +53,8 @@ func (c *Client) fetchStatus(ctx context.Context, query url.Values) (list []AppS
 	return list, head, nil
 }
 
-// Endpoints lists the addresses of an app's ready copies. With try, another host connects to
-// each TCP port once.
+// Endpoints lists the addresses of an app's ready copies. If the last argument is true, it also tests each TCP port by
+// having another host connect to it once.
 func (c *Client) Endpoints(ctx context.Context, app string, try bool) ([]api.Endpoint, error) {
 	return get[[]api.Endpoint](ctx, c, "/v1/endpoints/"+url.PathEscape(app), queryOf("try", flagText(try)))
 }
@@ -70,7 +71,7 @@ type Selection struct {
 	Set     string
 }
 
-// Declared returns declarations of the mesh, in a form that Apply accepts.
+// Declared returns the stored specs of the apps and other objects that match the selection, in a form that Apply accepts.
 func (c *Client) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
 	in, err := get[intent.Intents](ctx, c, "/v1/intents", which.toQuery())
 	return in, explainUnknownRoute(err)
@@ -87,14 +88,15 @@ func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.
 }
 
 // Rollback returns an app to a version from its history. An empty version means the last one that rolled out successfully.
-// Unplaced copies do not fail Change.Wait. If the app would no longer see the files of some volumes at their paths, the
-// error is an *api.Error whose Parted field lists those volumes.
+// Waiting for the change succeeds even if some copies cannot be scheduled. The rollback is refused if that version declares
+// its volumes differently, so that the app would lose access to existing files. The error is then an *api.Error, which lists
+// those volumes in the field Parted.
 func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api.RollbackResponse], error) {
 	return c.RollbackWith(ctx, app, api.RollbackRequest{To: version})
 }
 
-// RollbackWith is Rollback with a full request. Its PartVolumes field allows a rollback after which the app no longer sees
-// files of its volumes.
+// RollbackWith is like Rollback, but takes options. An older version may declare its volumes differently, which can cut the
+// app off from its files. Set req.PartVolumes to roll back anyway.
 func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
 	resp, err := postWithVolumeConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
 	g := rolloutGoal(resp.Versions, 2*time.Minute)
@@ -135,17 +137,17 @@ func judgeDeletion(list []AppStatus, hosts []api.Host) verdict {
 	return verdict{done: len(st.Copies) > 0, waitReason: st.App + " is still there", result: Result{Lost: st.Copies}}
 }
 
-// Reflexes lists the declared reflexes.
+// Reflexes lists the declared reflexes, which are self-healing rules.
 func (c *Client) Reflexes(ctx context.Context) ([]api.Reflex, error) {
 	return get[[]api.Reflex](ctx, c, "/v1/reflexes", nil)
 }
 
-// DeleteReflex removes a reflex that is declared outside of apps.
+// DeleteReflex removes a standalone self-healing rule. It does not apply to rules that are part of an app's spec.
 func (c *Client) DeleteReflex(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/reflexes/"+url.PathEscape(name)))
 }
 
-// DeleteSense removes a sense, which is a source of variables for the conditions of reflexes.
+// DeleteSense removes a user-defined sensor, which supplies measured values to self-healing rules.
 func (c *Client) DeleteSense(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/senses/"+url.PathEscape(name)))
 }

@@ -18,8 +18,8 @@ type BackupPath struct {
 	Path   string           // a path as Client.CopyFrom takes it, or "dump" for the backup's dump
 }
 
-// BackupFiles calls the function each for every entry at or below from.Path in a backup. An empty path lists the whole
-// backup. It returns the backup that it has read.
+// BackupFiles lists the files at or below a path in a backup, passing every entry to the callback. An empty path lists the
+// whole backup. It returns the backup that it read.
 func (c *Client) BackupFiles(ctx context.Context, from BackupPath, each func(api.BackupFile) error) (api.Backup, error) {
 	return c.readBackup(ctx, api.BackupFilesStart{Backup: from.Backup, Path: from.Path, List: true}, func(r io.Reader) error {
 		for lines := json.NewDecoder(r); lines.More(); {

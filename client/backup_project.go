@@ -13,8 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// This file backs up and restores the apps of a set (apps that were applied together, such as a Compose project). An app
-// writes a file before the database row that names it, so no row lacks its file if the database is backed up first.
+// This file backs up and restores a group of apps that were applied together, such as a Compose project. Order matters. A
+// web app typically stores an upload first, and then records it in its database. Backing up the database first thus ensures
+// that every recorded upload is also in the backup of the files.
 
 // backupRanks returns the position of each app in the backup order. Lower ranks are backed up first.
 func backupRanks(apps []intent.App) map[string]int {
@@ -31,7 +32,8 @@ type backedUpCopy struct {
 	isClusterMember bool
 }
 
-// copiesWithBackups returns the copies of a set or of one app that have backups, sorted by backup rank.
+// copiesWithBackups returns the selected apps' copies that have backups configured. They are sorted with dependencies, such
+// as databases, first.
 func (c *Client) copiesWithBackups(ctx context.Context, verb string, which Selection) (list []backedUpCopy, err error) {
 	in, err := c.Declared(ctx, which)
 	if err != nil {
@@ -67,8 +69,9 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, which Selec
 	return list, nil
 }
 
-// BackUpSet backs up the apps of a set one at a time, each after the apps that it depends on. It continues after a
-// failure, and returns the copies that were backed up together with the first error. timeout is as in Change.Wait.
+// BackUpSet backs up a group of apps that were applied together. It handles one app at a time, dependencies first. If a
+// backup fails, it continues with the rest and reports the first error. The result always lists the copies that succeeded.
+// The timeout works as in Change.Wait.
 func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duration) (saved []topology.CopyData, err error) {
 	copies, err := c.copiesWithBackups(ctx, "back up", Selection{Set: set})
 	for _, cp := range slices.CompactFunc(copies, func(a, b backedUpCopy) bool { return a.app == b.app }) {
@@ -97,9 +100,9 @@ type SetRestoreRequest struct {
 	Target, Mesh string    // the backup target, and the mesh that made the backups; see api.BackupChoice
 	At           time.Time // restore the last backups up to this time; see api.BackupChoice
 	Host         string    // the host to restore on; see api.RecoverRequest
-	// Choose picks the series to restore when a copy has several series (separate histories) of backups. It returns either
-	// last, the newest backup of the default series, or one of doubt.Others. If Choose is nil, the default series is used
-	// with a warning.
+	// Choose is called when a copy has several unrelated backup histories, for example because it once started over with an
+	// empty volume. It receives the default backup and the alternatives, and must return one of them. If Choose is nil, the
+	// default is used with a warning.
 	Choose func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error)
 }
 
@@ -187,8 +190,9 @@ type rankedSeries struct {
 	backups []api.Backup // oldest first; not empty
 }
 
-// chooseConsistentBackups returns, for each series, the newest backup that is not newer than the backups chosen for higher
-// ranks. list must be sorted by rank.
+// chooseConsistentBackups picks one backup for each copy, as recent as possible. A dependency, such as a database, should
+// not get a newer backup than the apps that use it. A warning is returned if that is impossible, or if it rules out the
+// newest backup. The list must have dependencies first.
 func chooseConsistentBackups(list []rankedSeries) (chosen []api.Backup, warnings []string) {
 	chosen = make([]api.Backup, len(list))
 	for i, s := range slices.Backward(list) {
@@ -222,8 +226,8 @@ func (p *SetRestore) recoverFromBackup(ctx context.Context, b api.Backup, dry bo
 	return p.client.Recover(ctx, b.Copy, api.RecoverRequest{Host: p.req.Host, DryRun: dry, WithPeers: len(p.Stops) > 0, Backup: &api.BackupChoice{Target: b.Target, Mesh: p.req.Mesh, ID: b.ID}})
 }
 
-// Run restores the copies, and waits until they are ready. It returns the copies that have received their data, even
-// together with an error. The database is restored last, so that no row refers to a file that a later step replaces.
+// Run restores the copies, and waits until they are ready. Even on failure, it returns the copies restored so far.
+// Dependencies such as databases are restored last, so that they never refer to files that a later step replaces.
 func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
 	// Stop clustered apps first, because a running member would overwrite a restored one. For the same reason they stay
 	// stopped after a failure.
@@ -269,7 +273,7 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 	return done, nil
 }
 
-// controlClusteredApps stops or starts all apps of Stops, and waits for them.
+// controlClusteredApps stops or starts the apps whose copies replicate data among themselves, and waits until that is done.
 func (p *SetRestore) controlClusteredApps(ctx context.Context, verb Verb, timeout time.Duration) error {
 	var changes []*Change[api.ApplyResponse]
 	for _, app := range p.Stops {
@@ -287,8 +291,8 @@ func (p *SetRestore) controlClusteredApps(ctx context.Context, verb Verb, timeou
 	return nil
 }
 
-// inconsistencyWarnings warns about restored backups that may not fit together within a set of apps. A copy gets a warning
-// if it should be backed up before another copy, but has the newer backup.
+// inconsistencyWarnings warns about restored backups that may not match each other. An example is a database whose backup is
+// newer than that of the app using it, and may therefore refer to missing files.
 func inconsistencyWarnings(apps []topology.App, restored []api.Backup) (warnings []string) {
 	sets, setOf := map[string][]intent.App{}, map[string]string{}
 	for _, a := range apps {

@@ -27,8 +27,8 @@ func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.Backup
 	return c.runBackupTargetTask(ctx, "check backup target "+name, name, "check", struct{}{})
 }
 
-// TargetCheck is the outcome of a check of a backup target, with a report of the data that was read and removed. A leader
-// of an earlier release leaves the report empty.
+// TargetCheck is the result of a maintenance run on a backup target, which verifies the repository and prunes old backups.
+// The report says how much was read and pruned. It is empty if the leader runs an older release.
 type TargetCheck struct {
 	api.BackupChore
 	api.CheckReport
@@ -48,7 +48,7 @@ func (c *Client) RunBackupCheck(ctx context.Context, name string, req api.CheckR
 	return done, err
 }
 
-// ExpiredBackups returns the backups that a check of a target would remove now.
+// ExpiredBackups returns the backups in a target that are past their retention, and so are due to be pruned.
 func (c *Client) ExpiredBackups(ctx context.Context, name string) ([]api.Backup, error) {
 	// Test for support first: an earlier release lacks this API route, and never marks a backup as expired.
 	if _, err := get[api.CheckReport](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", nil); err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// VerifyBackup test-restores the last backup of each copy of an app, or of one copy such as "db/0". The change fails if
-// one of these test restores (proofs) fails.
+// VerifyBackup starts a test restore of the latest backup, for every copy of an app or for one copy such as "db/0". Wait on
+// the result returns an error if any test fails.
 func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.VerifyResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.VerifyResponse](ctx, c, appPath(app, "verify"), query, struct{}{})
@@ -20,8 +20,8 @@ func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.V
 	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeTestRestores checks whether the requested test restores (proofs) have ended. A running proof always counts as progress,
-// because its host limits the time of each step.
+// judgeTestRestores checks whether the requested restore tests have ended. A running test always counts as progress, because
+// its host limits the time of each step.
 func judgeTestRestores(target string, asked api.VerifyResponse, list []AppStatus, now time.Time) verdict {
 	if len(list) == 0 {
 		return deletedVerdict(target)

@@ -26,7 +26,7 @@ type imageBuilder struct {
 // builderNames are the supported image builders, in the order in which they are tried.
 var builderNames = []string{"docker", "podman", "buildah"}
 
-// errNoBuilder is the cause when the user has chosen no builder, and none works.
+// errNoBuilder means that no working image builder was found, or that building is turned off.
 var errNoBuilder = errors.New("this machine has no builder")
 
 // builderProbeTimeout is how long a builder may take to show that it works.

@@ -21,10 +21,10 @@ type Change[R any] struct {
 
 // Result describes the state of the mesh after a change has succeeded.
 type Result struct {
-	Apps  []AppStatus         // the apps that the change concerns; their unplaced copies have NoPlace
+	Apps  []AppStatus         // status of the affected apps, including copies that could not be scheduled
 	Run   *topology.RunStatus // after the restart of a job: its run
 	Moved string              // after Move: the ID of the copy on its new host
-	Lost  []CopyStatus        // after Delete: copies on lost hosts, which end when those return
+	Lost  []CopyStatus        // after Delete: copies on unreachable hosts; each stops once its host is back
 }
 
 // Outcome classifies how an unsuccessful change ended.
@@ -35,7 +35,7 @@ const (
 	OutcomeRolledBack Outcome = "rolled_back" // the new version failed, and the earlier one runs again
 	OutcomeHeld       Outcome = "held"        // the rollout failed and cannot go back; it needs a person
 	OutcomeFailed     Outcome = "failed"      // a copy, a job or a transfer has failed for good
-	OutcomeNoPlace    Outcome = "no_place"    // no host takes a copy; the other copies are as declared
+	OutcomeNoPlace    Outcome = "no_place"    // the change succeeded, except that some copy could not be scheduled
 	OutcomeStopped    Outcome = "stopped"     // the app is declared, but a user has stopped it
 	OutcomeSuperseded Outcome = "superseded"  // somebody else has changed or deleted the object of the change
 	OutcomeTimedOut   Outcome = "timed_out"   // the change is still under way
@@ -46,7 +46,7 @@ const (
 // with OutcomeUnknown, if it is unknown whether the change was committed.
 type ChangeError struct {
 	Outcome Outcome
-	App     AppStatus // the app that has decided the outcome, if there is one
+	App     AppStatus // status of the app that caused the error, if any
 
 	err error
 }
@@ -104,8 +104,8 @@ func newChange[R any](c *Client, resp R, err error, g waitGoal) (*Change[R], err
 	return &Change[R]{Response: resp, client: c, goal: g}, nil
 }
 
-// Wait follows the change until it has succeeded or cannot succeed, over restarts of the agent and
-// changes of the leader. Copies that wait for a host that is off or drained do not fail it.
+// Wait blocks until the change has succeeded or can no longer succeed. It keeps waiting through agent restarts and leader
+// elections. A copy that cannot start only because its host is off or drained does not count as a failure.
 //
 // timeout acts like the --timeout flag of the matching ganglion command, and 0 selects that command's default. The error is
 // a *ChangeError.
@@ -136,7 +136,8 @@ func (c *Client) awaitGoal(ctx context.Context, g waitGoal, bound waitLimit) (Re
 			list = nil
 		case ctx.Err() != nil:
 			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: interruptedError{ctx.Err()}}
-		case waiting.Err() != nil && last.waitReason == "" && last.finalError() != nil: // the timeout came while waiting for a failure to persist; report that failure
+		// A failure was seen, but not yet for long enough to be final. Report it anyway, since it says more than a timeout.
+		case waiting.Err() != nil && last.waitReason == "" && last.finalError() != nil:
 			return Result{}, last.finalError()
 		case waiting.Err() != nil:
 			return Result{}, &ChangeError{Outcome: OutcomeTimedOut, err: fmt.Errorf("not done after %s: %s", bound.timeout, last.waitReason)}

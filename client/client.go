@@ -32,7 +32,7 @@ type (
 // DefaultSocket is where an agent listens unless it is configured otherwise.
 const DefaultSocket = "/run/ganglion/agent.sock"
 
-// Config configures a Client. The zero value calls the agent that the ganglion command calls.
+// Config configures a Client. With the zero value, the client finds its agent in the same way as the ganglion CLI.
 type Config struct {
 	// Addr is the agent's address: unix:PATH, or one or more https://HOST:PORT separated by commas. The default is
 	// GANGLION_ADDR. Without that, a host of a mesh uses DefaultSocket, and another machine uses the hosts of its saved

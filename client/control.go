@@ -73,8 +73,8 @@ func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 		return deletedVerdict(a.app)
 	}
 	st := list[0]
-	// A start, or a restart of one copy, does not release a held rollout. It may still succeed, because the cause of the
-	// hold may have been fixed.
+	// The app's rollout may be on hold after a failure. Starting the app or restarting one copy leaves it on hold. Keep
+	// waiting for the copies anyway: they can become ready if the cause has been fixed.
 	held := st.State == topology.AppHeld && a.verb != Stop
 	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
 	if held && (a.verb == Restart && a.copy == "" || unplaced) {
@@ -132,7 +132,8 @@ func (a controlAction) startFailure(st AppStatus) error {
 		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
 		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
 			return heldVerdict(st).fail
-		// Fail only if a single copy is concerned. Among several, a failed copy may not have been restarted yet.
+		// Treat a failed copy as final only if the command affects no other copy. In a rolling restart, it may just be
+		// awaiting its turn.
 		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1):
 			return failedVerdict(OutcomeFailed, st, "%s cannot run: %s", a.app, statustext.Copy(cp)).fail
 		}

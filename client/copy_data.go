@@ -66,7 +66,7 @@ func (dep *Deployment) volumeTransfers() (list []volumeTransfer, unmatched []unm
 type presentApps struct {
 	specs        map[string]intent.App
 	stopped      map[string]bool
-	awaitingData []string // the apps that still wait for data because an earlier data copy was interrupted
+	awaitingData []string // apps that are still stopped because an import of volume data was interrupted
 }
 
 func (c *Client) presentApps(ctx context.Context) (presentApps, error) {
@@ -103,9 +103,9 @@ func (m presentApps) awaitsContent(app, volume string) bool {
 	return m.isNewOrAwaitingData(app) || !m.hasVolume(app, volume)
 }
 
-// appsAwaitingData returns the apps that must not start before the data is copied: apps with a new volume, the apps
-// grouped with those, and new apps, which may depend on them. Apps that still wait after an interrupted data copy are
-// included too.
+// appsAwaitingData returns the apps to keep stopped while local data is imported into new volumes. These are the volumes'
+// owners and the apps that must share their host. New apps are included, because they may depend on the owners. So are apps
+// left stopped by an interrupted import.
 func appsAwaitingData(apps []intent.App, list []volumeTransfer, mesh presentApps) []string {
 	held := map[string]bool{}
 	for _, t := range list {
@@ -114,7 +114,7 @@ func appsAwaitingData(apps []intent.App, list []volumeTransfer, mesh presentApps
 		}
 	}
 
-	// Also keep stopped every app that must share a host with a waiting app, until no more are found.
+	// Apps that must share a host are held back together. Repeat until this adds no more apps.
 	for grown := len(held) > 0; grown; {
 		before := len(held)
 		for _, a := range apps {
@@ -206,8 +206,8 @@ func (dep *Deployment) checkNoContainerUses(ctx context.Context, content engine.
 	return nil
 }
 
-// notePlannedData reports as notices which files Apply would copy. It does not require the source containers to be
-// stopped.
+// notePlannedData tells the user which local files Apply would import into volumes. Unlike Apply, it does not fail if a
+// Docker or podman container is using those files.
 func (dep *Deployment) notePlannedData(ctx context.Context) error {
 	plan, err := dep.newDataPlan(ctx)
 	for _, t := range plan.toCopy {
@@ -313,8 +313,9 @@ func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volume
 	return err
 }
 
-// checkVolumeMatchesSource fails if a volume that an interrupted apply filled now differs from its source. In that case the project has
-// run in Docker or podman since, and its volumes would hold data from different points in time.
+// checkVolumeMatchesSource is used when an interrupted import is resumed. It fails if an already imported volume no longer
+// matches its source. The project has then run locally in the meantime, and resuming would mix data from different points in
+// time.
 func (dep *Deployment) checkVolumeMatchesSource(ctx context.Context, id string, t volumeTransfer, content engine.Content) error {
 	c := dep.client
 	history, err := c.History(ctx, t.app)

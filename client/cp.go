@@ -46,7 +46,8 @@ func (c *Client) CopyFromWith(ctx context.Context, target, path, dest string, o 
 	})
 }
 
-// download streams the files at a path in a copy to the function read. label is the prefix of the progress lines.
+// download fetches the files at a path in a copy, and passes them to the callback as one stream. Progress lines begin with
+// the given label.
 func (c *Client) download(ctx context.Context, target, path, label string, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -91,8 +92,8 @@ func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o 
 // packFunc writes files as a stream in the format of filecopy.Pack.
 type packFunc func(context.Context, io.Writer) (skipped int, err error)
 
-// upload streams the files that pack writes to a copy. label is the prefix of the progress lines. end is the last frame of
-// the agent's answer, if there is one.
+// upload sends files to a copy. The callback produces the file stream, and progress lines begin with the given label. It
+// returns the final frame of the agent's response, if one arrived.
 func (c *Client) upload(ctx context.Context, target string, start api.CpStart, label string, pack packFunc) (end api.CpEnd, _ error) {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -125,8 +126,8 @@ func (c *Client) upload(ctx context.Context, target string, start api.CpStart, l
 	return frames.End, c.finishFileCopy(ctx, skipped, err)
 }
 
-// openCpStream starts a file transfer with a copy: it sends the start frame, and then the frames in rest. It closes rest
-// when ctx ends.
+// openCpStream starts a file transfer to or from a copy, and returns the response stream. It sends the start frame, followed
+// by the body. The body is closed when ctx ends.
 func (c *Client) openCpStream(ctx context.Context, target string, start api.CpStart, rest io.ReadCloser) (io.ReadCloser, error) {
 	agent, err := c.apiClient()
 	if err != nil {

@@ -95,7 +95,7 @@ func (c *Client) Debug(ctx context.Context, w io.Writer, opts DebugOptions) (Deb
 	return index, cmp.Or(ctx.Err(), err, archive.err, archive.tar.Close(), zipped.Close())
 }
 
-// selectDebugHosts returns the named hosts, or all, in the order of known.
+// selectDebugHosts filters the hosts by name, keeping their order. If no names are given, it returns all hosts.
 func selectDebugHosts(known []api.DebugHost, names []string) ([]api.DebugHost, error) {
 	for _, name := range names {
 		if !slices.ContainsFunc(known, func(h api.DebugHost) bool { return h.Name == name }) {

@@ -18,13 +18,13 @@ type Declaration struct {
 	// Path is the file or directory that the intents came from. Local packages and image archives
 	// are relative to it. Empty: the working directory.
 	Path string
-	// Set names the set (a group of intents that are applied together) that the intents belong to. With Prune, Apply also
-	// removes the intents of that set that Intents lacks. Apply does not ask first; Preview.Data lists the data that would
-	// be removed.
+	// Set is the name under which these objects are managed as a group, like a Helm release. If Prune is true, Apply deletes
+	// members of the group that are no longer declared. It does not ask first; Preview.Data lists the data that would be
+	// removed.
 	Set   string
 	Prune bool
-	// PartVolumes allows a change after which an app no longer sees files of its volumes.
-	// Preview.Parted lists them.
+	// PartVolumes permits a change that detaches an app from its existing data, such as removing a volume. Preview.Parted
+	// lists the affected volumes.
 	PartVolumes bool
 	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
 	// its image, and KeptImages of the response lists it.
@@ -32,18 +32,20 @@ type Declaration struct {
 	// Pull overrides Run.Pull. It holds either one pull policy for all apps, or the names of the services or apps whose
 	// images are pulled. In the second case the other apps keep their current images.
 	Pull []string
-	// ConfirmUpgrade is called when an image tag points to new content that would upgrade apps that write data and have no
-	// pull policy. If it returns false, those apps keep their image. If it is nil, they are upgraded with a warning.
+	// ConfirmUpgrade guards stateful apps against accidental upgrades. It is called if such an app has no pull policy and
+	// its image tag now points to a different image. Returning false keeps the current image. If it is nil, the app is
+	// upgraded with a warning.
 	ConfirmUpgrade func(MovedTag) bool
-	// Secrets holds secret values by name, which Apply stores together with the apps. They belong to Set. A value must not
-	// be empty, and is sent only if an app of Intents declares that secret.
+	// Secrets maps secret names to values, which must not be empty. Apply stores them in the same group as the apps. Secrets
+	// that none of these apps uses are not sent.
 	Secrets map[string][]byte
-	// Take allows the apply to replace declarations that belong to another set of apps, and to move them into this set.
+	// Take, if true, lets Apply overwrite objects that were applied under a different Set name. Their ownership moves to
+	// this declaration's Set.
 	Take bool
 	// Keep lists apps of the set that Prune must not remove: the services of a Compose project's inactive profiles.
 	Keep []string
-	// With CopyData, Apply copies Data into the volumes that are new, before their apps start. A
-	// Compose project also takes its volumes and images from Docker or podman.
+	// CopyData makes Apply fill new volumes from local directories before their apps start. The Data field lists those
+	// directories. For a Compose project, Apply also imports its volumes and images from Docker or podman.
 	CopyData bool
 	Data     []LocalData
 
@@ -64,7 +66,7 @@ type Project struct {
 
 // LoadOptions are the options of LoadWith.
 type LoadOptions struct {
-	Set     string // the name of the set of apps (Declaration.Set), and of a Compose project
+	Set     string // value for Declaration.Set; also used as the Compose project name
 	Take    bool   // allows replacing declarations of other sets; see Declaration.Take
 	Project ProjectOptions
 	Pull    []string // overrides the image pull policies; see Declaration.Pull
@@ -132,8 +134,8 @@ func (d Declaration) checkNotEmpty(verb string) error {
 	return api.Invalidf("%s: it declares nothing", what)
 }
 
-// Validate checks a declaration as Apply does before it asks the mesh, local packages and image
-// archives included. It asks no agent and no registry, and builds nothing. Likely mistakes become warnings.
+// Validate runs the client-side checks of Apply, including those of local packages and image archives. It contacts no agent
+// or registry, and builds nothing. Likely mistakes are reported as warnings.
 func (c *Client) Validate(ctx context.Context, d Declaration) error {
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
@@ -159,7 +161,7 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 		return err
 	}
 	for _, f := range found {
-		if f.Kind != reflexes.LintUnknown { // skip unknown apps and senses, which may already exist in the mesh
+		if f.Kind != reflexes.LintUnknown { // do not warn of unknown apps or sensors: they may already exist in the mesh
 			c.notifyf(NoticeWarning, "%s", api.WarningText(f))
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Apply packs and pushes the packages and images of a declaration, and commits it. Wait then
-// succeeds when every declared app runs and passes its checks.
+// Apply uploads the packages and images of a declaration, and commits it. Call Wait on the result to block until every
+// declared app runs and passes its checks.
 func (c *Client) Apply(ctx context.Context, d Declaration) (*Change[api.ApplyResponse], error) {
 	dep, err := c.Prepare(ctx, d)
 	if err != nil {
@@ -49,7 +49,8 @@ func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error
 }
 
 func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*Deployment, error) {
-	if d.Project != nil && d.Project.compareErr != nil { // an uncompared project might duplicate apps that an earlier release deployed
+	// Load could not match the Compose project against the deployed apps. Applying it anyway might create duplicates.
+	if d.Project != nil && d.Project.compareErr != nil {
 		return nil, d.Project.compareErr
 	}
 	dep, err := c.prepareOffline(ctx, d)
@@ -78,7 +79,7 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 		return nil, err
 	}
 	d.Secrets = secrets
-	d.Intents.Apps = slices.Clone(d.Intents.Apps) // clone, so that filling in digests does not modify the caller's apps
+	d.Intents.Apps = slices.Clone(d.Intents.Apps) // pinning images and packages must not modify the caller's slice
 	if err := applyPullPolicy(d.Intents.Apps, d.Pull); err != nil {
 		return nil, err
 	}
@@ -103,8 +104,8 @@ func (dep *Deployment) Close() {
 	dep.images.close()
 }
 
-// Push sends the packages, their signatures and the layers that the mesh lacks. Apply calls it
-// unless it has succeeded before.
+// Push uploads the packages, signatures and image layers that the mesh lacks. Calling it is optional, because Apply pushes
+// if that has not been done yet.
 func (dep *Deployment) Push(ctx context.Context) error {
 	if err := dep.decl.checkNotEmpty("apply"); err != nil || dep.pushed {
 		return err
@@ -154,8 +155,8 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))
 }
 
-// applyGoal returns the goal that an apply waits for. Progress restarts the default timeout, because each copy of a
-// rollout has its own deadline.
+// applyGoal returns the condition to wait for after an apply. The default timeout is sized for updating one copy, so it
+// starts over whenever the rollout advances.
 func applyGoal(versions map[string]string, deadline time.Duration) waitGoal {
 	g := rolloutGoal(versions, deadline)
 	g.progressResetsTimeout, g.limit.resetsOnProgress = false, true
@@ -163,9 +164,9 @@ func applyGoal(versions map[string]string, deadline time.Duration) waitGoal {
 	return g
 }
 
-// postWithVolumeConsent posts a change that may cut an app off from files in its volumes. It first sends the request in plain.
-// If the leader refuses for that reason and the user agrees, it sends the request in agreed, which has PartVolumes set. Two
-// steps are needed because leaders of earlier releases reject that field.
+// postWithVolumeConsent posts a change that might detach an app from its volume data. If the leader refuses it for that
+// reason and the user has consented, it retries with the forced variant of the request. That variant is not sent first,
+// because older leaders reject its PartVolumes field.
 func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
 	resp, err := postOnce[T](ctx, c, path, plain)
 	refusal, ok := errors.AsType[*api.Error](err)
@@ -191,12 +192,12 @@ func (dep *Deployment) applyRequest(what WhatIf) api.ApplyRequest {
 	return req
 }
 
-// outcomeDelay is how long after a deadline its outcome may reach the client: the time for one host report, one decision
-// of the leader and one poll.
+// outcomeDelay is how long the client may take to learn that a copy has succeeded or failed. It covers one host report, one
+// decision by the leader and one poll.
 const outcomeDelay = 5 * time.Second
 
-// longestDeadline returns how long to wait for the outcome of the slowest app. A copy
-// fails at its deadline, or healthy_for after it.
+// longestDeadline returns how long it may take until an updated copy of the slowest app has passed or failed. That is
+// update.deadline plus update.healthy_for, plus time for reporting.
 func longestDeadline(in intent.Intents) time.Duration {
 	var d time.Duration
 	for _, app := range in.Normalize().Apps {

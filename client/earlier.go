@@ -25,8 +25,8 @@ func explainUnknownRoute(err error) error {
 	return err
 }
 
-// explainUnknownMethod replaces the error for an unknown API route or HTTP method by advice to upgrade. It serves paths that
-// earlier agents know only with another method.
+// explainUnknownMethod turns an unknown API route, or "405 Method Not Allowed", into advice to upgrade. Use it for calls
+// that add a new HTTP method to an existing path.
 func explainUnknownMethod(what string, err error) error {
 	if isUnknownRoute(err) || err != nil && strings.HasPrefix(err.Error(), "agent answered 405") {
 		return fmt.Errorf("%s: this agent or the leader is of an earlier release; upgrade it (ganglion hosts shows the versions)", what)

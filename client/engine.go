@@ -148,8 +148,8 @@ func (dep *Deployment) warnOfDataLeftBehind(mesh presentApps) {
 	}
 }
 
-// checkDataSource fails in two cases: a container engine that may hold or write the files of new volumes does not answer,
-// or an interrupted data copy is resumed on a machine that lacks the files.
+// checkDataSource verifies that the data for new volumes can be imported. It fails if Docker or podman might have the data
+// but does not respond. It also fails if the user resumes an interrupted import on a machine without the files.
 func (dep *Deployment) checkDataSource(mesh presentApps) error {
 	list, _ := dep.volumeTransfers()
 	e, empty := dep.engines, strings.Join(dep.volumesStartingEmpty(mesh, list), ", ")
@@ -164,7 +164,8 @@ func (dep *Deployment) checkDataSource(mesh presentApps) error {
 	return nil
 }
 
-// warnOfUncopiedData warns about data that CopyData cannot copy, and about containers that their engine would start again.
+// warnOfUncopiedData warns about volumes whose data cannot be imported. It also warns about old containers whose restart
+// policy would make Docker or podman run them alongside the new apps.
 func (dep *Deployment) warnOfUncopiedData(mesh presentApps) {
 	warn := func(format string, args ...any) {
 		dep.leavesData = true

@@ -19,8 +19,8 @@ type engineImage struct {
 	local bool // the image was not pulled from a registry
 }
 
-// importEngineImages gives the apps that are imported from Docker or podman the images that they ran there, instead of a
-// pull or a build.
+// importEngineImages exports the images that a project ran under Docker or podman. The migrated apps use exactly these
+// images, instead of pulling or building new ones.
 func (dep *Deployment) importEngineImages(ctx context.Context, mesh presentApps) error {
 	s, e := dep.images, dep.engines
 	if e.withProject == nil {
@@ -53,8 +53,8 @@ func (s *imageSet) importEngineImage(ctx context.Context, e localEngines, app *i
 		return nil
 	}
 
-	// Apps that ran the same image share one entry, keyed by the engine's image ID in pinnedDigest. Other apps that use this
-	// image name lack that key, and are unaffected.
+	// Export each image only once. The cache key includes the local image ID, so apps that merely use the same tag do not
+	// get this image.
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool { return im.name == name && im.pinnedDigest == e.withProject.Name+ran.ID })
 	if i < 0 {
 		src, err := s.readBuiltImage(ctx, imageBuilder{e.withProject.Name, e.withProject.Path}, ran.ID, s.archsFor(name))
@@ -101,8 +101,8 @@ func (s *imageSet) nameImportedImages(ctx context.Context) error {
 	return nil
 }
 
-// keepCurrentIfSameContent returns the app's current image instead of the pulled one if they differ only in the compression of their
-// layers. So the first apply after an import from Docker or podman does not see a moved tag.
+// keepCurrentIfSameContent prefers the app's current image to the pulled one if they differ only in layer compression.
+// Otherwise the first apply after an import from Docker or podman would look like an image upgrade.
 func (s *imageSet) keepCurrentIfSameContent(ctx context.Context, app intent.App, pulled *resolvedImage) *resolvedImage {
 	before := s.currentImage(app)
 	if !s.online || pulled.source == nil || intent.IsImagePath(pulled.name) || before.App != app.Name || before.Digest == pulled.digest {

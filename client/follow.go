@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// replayWindow is how far before its last line a resumed stream is read again. It covers hosts whose lines arrived
-	// late.
+	// replayWindow is the overlap that is requested again when a long-running stream reconnects. The overlap catches lines
+	// that some hosts delivered late.
 	replayWindow = time.Hour
 	// minReplayMargin is the least time added to ?since= on a resume, to allow for the delay until the agent evaluates it.
 	minReplayMargin = 2 * time.Second
@@ -82,7 +82,9 @@ func (f *follower[T]) run(ctx context.Context, yield func(T, error) bool) error 
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case opened: // retry even after a denial: the next request shows whether the cause persists
+		// The stream broke after it had started. Always reconnect: a permanent error, such as a revoked token, will fail the
+		// next request too.
+		case opened:
 			if time.Since(began) > minReplayMargin {
 				retry.Reset()
 			}
@@ -112,7 +114,7 @@ func (f *follower[T]) readOnce(ctx context.Context, yield func(T, error) bool) (
 	}
 
 	head := func(http.Header) {
-		if opened { // the second call of this function delivers the HTTP trailers
+		if opened { // this callback also runs for the HTTP trailers; ignore those
 			return
 		}
 		opened, f.resumes = true, true
@@ -147,14 +149,15 @@ func elapsedIncludingSleep(t time.Time) time.Duration {
 	return max(time.Since(t), time.Since(t.Round(0)))
 }
 
-// highWaterMark holds the greatest offsets and the latest time seen from one source. The time covers a source whose
-// offsets restart, such as a host that joins the mesh again.
+// highWaterMark records how far one stream of events or logs has been read. It keeps a timestamp as well as offsets, because
+// offsets can restart from zero, as when a host rejoins the mesh.
 type highWaterMark struct {
 	offsets [2]uint64
 	time    time.Time
 }
 
-// advance records a value of the source, and reports whether it is new.
+// advance moves the mark past an event or a log chunk, and reports whether that item is new. Logs pass their stdout and
+// stderr offsets. Events pass their sequence number and 0.
 func (m *highWaterMark) advance(a, b uint64, at time.Time) bool {
 	isNew := a > m.offsets[0] || b > m.offsets[1] || at.After(m.time)
 	if m.offsets = [2]uint64{max(a, m.offsets[0]), max(b, m.offsets[1])}; at.After(m.time) {

@@ -21,14 +21,14 @@ func (c *Client) DeleteHostBlock(ctx context.Context, name string) error {
 	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/host-blocks/"+url.PathEscape(name))))
 }
 
-// ChangesHosts reports whether any of the changes concerns a host block.
+// ChangesHosts reports whether any of the changes affects declared host settings, which HCL files give in "host" blocks.
 func ChangesHosts(changes []intent.Change) bool {
 	return slices.ContainsFunc(changes, func(ch intent.Change) bool { return ch.Kind == intent.ChangeHost })
 }
 
-// ApplyHosts commits the changed host blocks of a deployment that also has apps, and waits as AwaitHostBlocks does. Call
-// it before Apply: otherwise all copies that need a newly allowed host path would go to the first host that allows it. The
-// response of Apply includes these changes.
+// ApplyHosts commits a deployment's changed host settings ahead of its apps, and waits as AwaitHostBlocks does. Call it
+// before Apply. Hosts adopt settings one after another, so copies that need a new setting would otherwise all be scheduled
+// on the first host to adopt it. The response of Apply includes these changes.
 func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) error {
 	c, req := dep.client, dep.applyRequest(WhatIf{})
 	if len(req.Intents.Hosts) == 0 || len(req.Intents.Apps) == 0 {
@@ -54,8 +54,8 @@ func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) e
 	return nil
 }
 
-// AwaitHostBlocks waits until all hosts that are up have applied their host blocks. It fails if no further host does so
-// within patience; 0 means two minutes.
+// AwaitHostBlocks waits until every live host has applied the settings that are declared for it in "host" blocks. The
+// duration is a timeout, which starts over whenever a host finishes. Zero means two minutes.
 func (c *Client) AwaitHostBlocks(ctx context.Context, patience time.Duration) error {
 	defer c.showProgress("")
 	if patience == 0 {

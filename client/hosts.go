@@ -28,8 +28,8 @@ func (c *Client) HostsWithData(ctx context.Context) ([]api.Host, error) {
 
 func hostPath(host, verb string) string { return "/v1/hosts/" + url.PathEscape(host) + "/" + verb }
 
-// Drain moves everything off a host, and places nothing on it until Undrain. Without req.Stop,
-// Wait ends with OutcomeNoPlace if a copy has to stay.
+// Drain moves all copies off a host, and keeps new ones away until [Client.Undrain] is called. Copies that fit nowhere else
+// are stopped only if req.Stop is set. Otherwise they stay, and [Change.Wait] fails with OutcomeNoPlace.
 func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (*Change[struct{}], error) {
 	var body any // send no body by default, because agents of earlier releases expect none
 	if req != (api.DrainRequest{}) {
@@ -58,8 +58,8 @@ func (c *Client) judgeWithHosts(judge func([]AppStatus, []api.Host) verdict) fun
 	}
 }
 
-// drainVerdict checks the progress of a host's drain. Unless mayStop is set, copies that fit on no other host end the wait
-// once nothing else is left to move.
+// drainVerdict checks the progress of a drain. The drain counts as failed once the only remaining copies fit on no other
+// host, unless the user has allowed stopping them.
 func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
 	switch h.Drain {
 	case topology.DrainDrained:

@@ -28,7 +28,8 @@ type buildJob struct {
 	apps             []*intent.App
 }
 
-// buildJobs returns the distinct builds of in, in the order of their first apps.
+// buildJobs returns the image builds that the apps need, in declaration order. Apps with identical build settings share one
+// job.
 func buildJobs(in *intent.Intents, path string) (jobs []*buildJob) {
 	for i := range in.Apps {
 		if in.Apps[i].Run.Build == nil {
@@ -136,8 +137,8 @@ func (s *imageSet) runBuilds(ctx context.Context, in *intent.Intents) error {
 	return nil
 }
 
-// requirePushedImages is for machines without an image builder. It returns an error unless the images that job would build were
-// already pushed to the mesh.
+// requirePushedImages is the fallback for a machine that cannot build images. It checks that a prebuilt image has been
+// pushed to the mesh for each app of the build job.
 func (s *imageSet) requirePushedImages(job *buildJob, cause error) error {
 	for _, app := range job.apps {
 		name := imageNameOf(app)

@@ -19,7 +19,7 @@ import (
 type MovedTag struct {
 	Name   string
 	Digest string   // the digest that the tag points to now
-	Apps   []string // the apps that write data and still run another image under this tag
+	Apps   []string // the stateful apps that would be upgraded to the new image
 }
 
 // String describes the upgrade in one line.
@@ -52,8 +52,8 @@ func applyPullPolicy(apps []intent.App, pull []string) error {
 	return nil
 }
 
-// mayPull reports whether the image of an app would come from a registry if Run.Pull allowed it. It is false without an
-// agent, because a snapshot holds no images that an app could keep.
+// mayPull reports whether an app's image comes from a registry, so that its pull policy applies. It is always false in an
+// offline plan, which has no stored image to use instead of pulling.
 func (s *imageSet) mayPull(app intent.App) bool {
 	run := app.Run
 	return s.online && intent.IsImageName(run.Image) && run.Digest == "" && s.builtImageFor(app) == nil && s.pushedDigest(run.Image, app.Name) == ""
@@ -71,9 +71,9 @@ func (s *imageSet) pinnedDigest(app intent.App) (string, error) {
 	return digest, nil
 }
 
-// confirmMovedTags asks the user, once per image tag that points to new content, whether to upgrade the apps that write
-// data. If the user declines, all apps with that tag and no pull policy keep their image, so that they stay at the same
-// release.
+// confirmMovedTags asks the user before a changed image tag upgrades stateful apps. It asks once per tag. Declining also
+// holds back stateless apps with that tag, so that all stay on one release. Apps with an explicit pull policy are not
+// affected.
 func (s *imageSet) confirmMovedTags(ctx context.Context, apps []intent.App) error {
 	moved, err := s.movedTags(ctx, apps)
 	for _, m := range moved {
@@ -105,8 +105,8 @@ func (s *imageSet) dropImage(name, digest string) {
 	})
 }
 
-// skipRolledBackImages lets each app without Run.Pull keep its current image if its tag points to an image that was rolled
-// back. A new service of a Compose project gets the image that the project runs.
+// skipRolledBackImages avoids redeploying an image that has already been rolled back. If a tag still points to such an
+// image, the app uses the image that it or its Compose project runs now. An explicit pull policy overrides this.
 func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) error {
 	for i, app := range apps {
 		before := s.currentImage(app)
@@ -131,7 +131,8 @@ func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) 
 	return nil
 }
 
-// projectRolledBack reports whether an image was rolled back in app, or in an app of its project that has the same tag.
+// projectRolledBack reports whether the image with this digest was deployed and then rolled back. It checks the app's
+// history, and those of other apps in its Compose project that use the same image name.
 func (s *imageSet) projectRolledBack(ctx context.Context, app intent.App, digest string) bool {
 	return slices.ContainsFunc(s.mesh.Images, func(im api.Image) bool {
 		if im.Name != app.Run.Image || !s.belongsToSameProject(im, app) {
@@ -149,7 +150,8 @@ func wasRolledBack(history []api.AppVersion, digest string) bool {
 	return i >= 0 && (history[i].Outcome == string(topology.OutcomeRolledBack) || i > 0 && history[i-1].Back)
 }
 
-// movedTags returns the tags that would upgrade apps which write data and have no Run.Pull.
+// movedTags returns the image tags that now point to a different image than the deployed one. It considers only stateful
+// apps without an explicit pull policy.
 func (s *imageSet) movedTags(ctx context.Context, apps []intent.App) (moved []MovedTag, err error) {
 	for _, app := range apps {
 		before := s.currentImage(app)

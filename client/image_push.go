@@ -38,7 +38,7 @@ func (s *imageSet) push(ctx context.Context) error {
 // imagePart is one of the packages that make up an image: a layer, or the image's manifest.
 type imagePart struct {
 	image.Layer
-	label string // names the part in messages
+	label string // for messages, such as "layer 2 of 5 of nginx"
 }
 
 // imageParts returns the distinct layers of all platforms, the lowest first, and then the image's manifest.
@@ -67,8 +67,8 @@ func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
 	})
 }
 
-// pushOnce sends the packages of an image that no host has, and has the agent check the image.
-// Meanwhile each package spreads to enough hosts, and pushOnce waits for that too.
+// pushOnce uploads the missing layers of an image, and asks the agent to verify the image. It returns once every layer has
+// also been replicated to enough hosts.
 func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	defer p.client.showProgress("")
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -103,8 +103,9 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	return nil
 }
 
-// sendParts uploads the parts that the mesh lacks, and writes each part to arrived once a host has it. It emits a notice
-// for each layer, unless the mesh has them all. It returns the size of all layers, and of those that were sent.
+// sendParts uploads those layers of an image that the mesh lacks, and then the manifest. Each is announced on the channel as
+// soon as a host has it. The user gets a line per layer, unless no layer is missing. It returns the total size of the
+// layers, and how much of that was sent.
 func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []imagePart, arrived chan<- imagePart) (size, sent int64, err error) {
 	if im.source != nil {
 		if err := p.listPackages(ctx); err != nil {

@@ -30,8 +30,8 @@ type resolvedImage struct {
 	image           image.Image
 	content         []byte
 	source          *source.Source // where to read the layers; nil if the mesh has the whole image
-	registryErr     error          // why the pull failed; if set, this image is the fallback that an app already runs
-	previousDigests []string       // the other digests that the apps had under this name
+	registryErr     error          // non-nil if the pull failed, so that the deployed image is reused
+	previousDigests []string       // digests of the deployed images that this one replaces
 	apps            []intent.App
 }
 
@@ -59,7 +59,7 @@ type imageSet struct {
 	images   []*resolvedImage
 	built    []builtImage
 	imported map[string]engineImage // images imported from Docker or podman, by app name
-	project  []string               // the apps of a Compose project, also those that its files no longer have
+	project  []string               // all apps of the Compose project, including deployed ones no longer declared
 
 	requireRegistry bool
 	confirm         func(MovedTag) bool
@@ -127,7 +127,8 @@ func (s *imageSet) resolveApps(ctx context.Context, in *intent.Intents, include 
 			return api.Invalidf("app.%s.%w", app.Name, err)
 		}
 		if before := s.currentImage(app); before.App == app.Name && before.Digest == im.digest {
-			// the name is part of the version, so keep it: a new path to the same content must cause no rollout
+			// The content is unchanged, so keep the deployed image name. Otherwise merely moving an image archive would
+			// change the spec and trigger a rollout.
 			in.Apps[i].Run.Image = before.Name
 		}
 		im.apps = append(im.apps, in.Apps[i])
@@ -188,9 +189,9 @@ func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedI
 	return im, nil
 }
 
-// currentImage returns the image that the mesh now uses for an app's run.image: that of the app itself, or else that of
-// another app, preferably of its project. An app's own image archive matches even if its path has changed. It returns the
-// zero value if there is none.
+// currentImage returns the deployed image that matches an app's run.image, or the zero value. It looks first at the app
+// itself, then at its Compose project, then at other apps. If the app runs an image from a local archive, the archive's path
+// need not match.
 func (s *imageSet) currentImage(app intent.App) (found api.Image) {
 	for _, im := range s.mesh.Images {
 		moved := im.App == app.Name && intent.IsImagePath(im.Name) && intent.IsImagePath(app.Run.Image)
@@ -207,8 +208,8 @@ func (s *imageSet) belongsToSameProject(im api.Image, app intent.App) bool {
 	return im.App == app.Name || slices.Contains(s.project, im.App)
 }
 
-// archsFor returns the architectures for which to resolve an image name: those of the hosts, and those for which apps
-// already have the image. The latter stay because their hosts may only be switched off.
+// archsFor returns the CPU architectures for which to fetch an image. These are the architectures of the current hosts, plus
+// any that the deployed image already has. The latter are kept in case their hosts are just temporarily down.
 func (s *imageSet) archsFor(name string) []string {
 	archs := slices.Clone(s.mesh.Architectures)
 	for _, im := range s.mesh.Images {

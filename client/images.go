@@ -20,9 +20,9 @@ func (c *Client) Images(ctx context.Context) (api.Images, error) {
 	return out, err
 }
 
-// PushImage reads the output of docker save or podman save from Config.Stdin, and sends the
-// layers that the mesh lacks. The mesh keeps the image under name, and Apply takes it for a
-// Run.Image of that name.
+// PushImage uploads an image to the mesh and tags it with the given name. It reads the output of docker save or podman save
+// from Config.Stdin, and sends only missing layers. Later applies use this image instead of pulling that name from a
+// registry.
 func (c *Client) PushImage(ctx context.Context, name string) (pushed api.ImageName, err error) {
 	if pushed.Name, err = normalizeImageName(name); err != nil {
 		return pushed, err

@@ -18,15 +18,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Live controls the live programs of a mesh: Go programs that the leader runs repeatedly to compute a set of intents.
+// Live manages live programs: user-written controllers, such as autoscalers, that the leader runs repeatedly. Each computes
+// the specs of one group of apps, called a set, and is identified by the name of that set.
 type Live struct{ client *Client }
 
-// Live returns the API for managing the mesh's live programs.
+// Live returns the API for live programs, which are user-written controllers such as autoscalers.
 func (c *Client) Live() Live { return Live{c} }
 
 func livePath(set, rest string) string { return "/v1/live/" + url.PathEscape(set) + rest }
 
-// List returns the status of all live programs.
+// List returns the status of all user-written controllers (live programs).
 func (l Live) List(ctx context.Context) ([]api.LiveStatus, error) {
 	list, err := get[[]api.LiveStatus](ctx, l.client, "/v1/live", nil)
 	if isCode(err, api.CodeNotFound) {
@@ -35,46 +36,48 @@ func (l Live) List(ctx context.Context) ([]api.LiveStatus, error) {
 	return list, err
 }
 
-// Status returns the status of the live program of a set.
+// Status returns the status of the user-written controller that manages the named group of apps.
 func (l Live) Status(ctx context.Context, set string) (api.LiveStatus, error) {
 	return get[api.LiveStatus](ctx, l.client, livePath(set, ""), nil)
 }
 
-// LastRun names the latest run of a program, whether or not it has changed anything.
+// LastRun can be passed to Live.Run and Live.Replay to select a controller's most recent run, even one that changed no app.
 const LastRun = "last"
 
-// Run returns the input (view) and the output of one run of a live program. run is LastRun, or the index of a decision.
+// Run returns the input and output of a past run of a user-written controller. Select the run with LastRun, or with the
+// index under which its changes were committed.
 func (l Live) Run(ctx context.Context, set, run string) (api.LiveRun, error) {
 	return get[api.LiveRun](ctx, l.client, livePath(set, "/runs/"+url.PathEscape(run)), nil)
 }
 
-// Replay has the leader run the current program on the input (view) of an earlier run. It changes nothing.
+// Replay runs the current version of a user-written controller on the recorded input of a past run. The result is returned,
+// but not applied.
 func (l Live) Replay(ctx context.Context, set, run string) (api.LiveRun, error) {
 	return post[api.LiveRun](ctx, l.client, livePath(set, "/runs/"+url.PathEscape(run)+"/replay"), nil, struct{}{})
 }
 
-// Approve applies the output of a live program that waits for approval. Pass the Pending field of a status that the caller
-// has read. If the reasons for holding the output back have changed since then, nothing is approved.
+// Approve lets a user-written controller make changes that are awaiting manual approval. Pass the Pending field of the
+// status that was reviewed. If the reasons for requiring approval have changed since then, nothing is approved.
 func (l Live) Approve(ctx context.Context, set, pending string) (api.LiveStatus, error) {
 	return post[api.LiveStatus](ctx, l.client, livePath(set, "/approve"), nil, api.LiveApproval{Pending: pending})
 }
 
-// Pause stops a program, so that users can change the intents of its set.
+// Pause suspends a user-written controller, so that the apps that it manages can be changed by hand.
 func (l Live) Pause(ctx context.Context, set string) error {
 	return errorOnly(postOnce[ignoredBody](ctx, l.client, livePath(set, "/pause"), struct{}{}))
 }
 
-// Resume undoes Pause: the live program controls the intents of its set again.
+// Resume undoes Pause, so that the controller manages its apps again.
 func (l Live) Resume(ctx context.Context, set string) error {
 	return errorOnly(postOnce[ignoredBody](ctx, l.client, livePath(set, "/resume"), struct{}{}))
 }
 
-// Delete removes a program. The intents of its set stay as they are.
+// Delete removes a user-written controller. The apps that it managed stay as they are.
 func (l Live) Delete(ctx context.Context, set string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, l.client, livePath(set, "")))
 }
 
-// View returns the current state of the mesh as live programs see it, with the measured values that they read.
+// View returns the input that user-written controllers currently get: the state of the mesh, and the metrics that they read.
 func (l Live) View(ctx context.Context) (intent.ViewData, error) {
 	list, err := l.List(ctx)
 	if err != nil {
@@ -95,12 +98,12 @@ func (l Live) planStep(ctx context.Context, req api.LivePlanRequest) (api.LivePl
 	return post[api.LivePlan](ctx, l.client, "/v1/live-plan", nil, req)
 }
 
-// measurements caches the measured values that a live program reads. Each is measured once, so that it is the same in all
-// steps of a dry run.
+// measurements caches metrics for the dry run of a user-written controller. Each metric is measured only once, so that all
+// steps of the dry run see the same value.
 type measurements struct {
 	live    Live
 	samples live.Measured
-	why     map[intent.Read]string // why a read has no value; has a key for every read that was measured
+	why     map[intent.Read]string // has a key for every fetched metric; the text says why it has no value
 }
 
 // measureNew has the mesh measure the requested values that are not cached yet, and reports whether there were any.
@@ -124,28 +127,30 @@ func (m *measurements) measureNew(ctx context.Context, reads []intent.Read) (boo
 	return true, err
 }
 
-// LiveChange is the committed declaration of a live program. The leader runs the program whether or not anybody waits.
+// LiveChange is the result of deploying a user-written controller (a live program). Calling its Wait method is optional; the
+// leader runs the controller either way.
 type LiveChange struct {
 	Set     string
-	Applied uint64 // the mesh revision at which the live program was declared
+	Applied uint64 // the mesh revision at which this change was committed
 
 	live    Live
 	approve bool
 }
 
 const (
-	// missingGrace is how long a value that a live program reads may stay missing after all its apps are ready.
+	// missingGrace is how long LiveChange.Wait allows for a controller's input metrics to appear once the deployed apps are
+	// ready.
 	missingGrace = 10 * time.Second
-	// failureGrace is how long a failed run is tolerated. It allows a second run, because a busy leader can time out a
-	// good program.
+	// failureGrace is how long LiveChange.Wait tolerates a failing controller. It leaves time for a retry, because even a
+	// correct controller can time out on a busy leader.
 	failureGrace = 5 * time.Second
 )
 
-// Wait waits until the mesh has applied the live program's output, and its apps are ready. It does not wait for delayed
-// scale-downs. It returns the last status even with an error, which is a *ChangeError. A timeout of 0 is the default of
-// ganglion apply.
+// Wait blocks until the newly deployed controller has run and the apps that it declares are ready. It does not wait for
+// delayed scale-downs. On failure it returns a *ChangeError along with the last status. A timeout of 0 selects the default
+// of ganglion apply.
 func (ch *LiveChange) Wait(ctx context.Context, timeout time.Duration) (st api.LiveStatus, err error) {
-	var ready time.Time // since when the apps are ready, and the program waits only for measured values
+	var ready time.Time // when the apps became ready while metrics were still missing
 	for rounds := 0; ; sleep.For(ctx, retryPause) {
 		if st, err = ch.awaitDecision(ctx, cmp.Or(timeout, time.Minute)); err != nil {
 			return st, err
@@ -177,7 +182,8 @@ func (ch *LiveChange) heldError(h topology.Hold) error {
 	return &ChangeError{Outcome: OutcomeHeld, err: fmt.Errorf("live program %s is declared, but held: %s (%s%[1]s)", ch.Set, textfile.OneLine(h.Why), advice)}
 }
 
-// awaitDecision waits until the leader has run the program and committed the part of its output that is not held back.
+// awaitDecision waits until the leader has run the controller and committed the changes that it may make now. Changes that
+// are blocked, for example pending approval, are listed in the returned status.
 func (ch *LiveChange) awaitDecision(ctx context.Context, timeout time.Duration) (api.LiveStatus, error) {
 	defer ch.live.client.showProgress("")
 	for begun := time.Now(); ; sleep.For(ctx, retryPause) {
@@ -208,10 +214,10 @@ func (ch *LiveChange) awaitDecision(ctx context.Context, timeout time.Duration) 
 	}
 }
 
-// awaitApps waits for the apps of the program's last output.
+// awaitApps waits until the apps that the controller declared in its latest run are ready.
 func (ch *LiveChange) awaitApps(ctx context.Context, st api.LiveStatus, timeout time.Duration) error {
 	versions, deadline := maps.Clone(st.Versions), 2*time.Minute
-	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // if the last run cannot be read, wait for all apps of the set
+	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // If the controller's latest output is unavailable, wait for every app that it manages.
 		declared := topology.KeysOf(run.Output.Intents)
 		maps.DeleteFunc(versions, func(app, _ string) bool { return !slices.Contains(declared, app) })
 		deadline = longestDeadline(run.Output.Intents)

@@ -21,13 +21,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
-// LiveDeclaration is the input of ganglion apply --live: a live program and the set that it controls.
+// LiveDeclaration describes a user-written controller, such as an autoscaler, and names the group of apps that it manages.
+// It is the input of ganglion apply --live.
 type LiveDeclaration struct {
-	// Path is a directory with a Go program that calls intent.Live, a static executable, or a directory
-	// with one for each architecture. Local packages and image archives are relative to it.
+	// Path locates the controller. It is usually a directory with Go source that calls intent.Live. It may also be a static
+	// executable, or a directory of per-architecture executables. Local packages and image archives are relative to it.
 	Path string
 	Set  string
-	// Approve approves the program's first output in advance, in case the mesh would hold it for approval.
+	// Approve lets the controller's initial changes go ahead even if they would need manual approval.
 	Approve         bool
 	RequireRegistry bool // fail if a registry cannot be reached, instead of keeping an app's current image
 }
@@ -46,8 +47,8 @@ type LiveProgram struct {
 	images   *imageSet
 }
 
-// Prepare builds a live program for this machine. It changes nothing in the mesh. The caller must
-// close the result.
+// Prepare compiles a user-written controller so that it can be tried on this machine. It changes nothing in the mesh. The
+// caller must close the result.
 func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, err error) {
 	c := l.client
 	p := &LiveProgram{client: c, decl: d, values: measurements{live: l}, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}
@@ -97,10 +98,11 @@ func (p *LiveProgram) invalidError(err error) error {
 	return api.Invalidf("run live program %s: %w", textfile.AsTyped(p.decl.Path), err)
 }
 
-// localRunTimeout limits one run of a live program on this machine, which may be busy with a compiler.
+// localRunTimeout limits one local run of the user's controller. It is generous, because this machine may be busy compiling.
 const localRunTimeout = 5 * time.Second
 
-// Run runs the live program once on this machine, with the given view of the mesh as its input.
+// Run executes the user's controller once on this machine. It takes a snapshot of the mesh, and returns the specs that the
+// controller computed.
 func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent.Output, err error) {
 	text, err := json.Marshal(view)
 	if err == nil {
@@ -117,10 +119,11 @@ func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent
 	return out, nil
 }
 
-// maxProgramRuns limits the runs that discover which values to measure, and also the steps of a dry run.
+// maxProgramRuns bounds each loop that reruns the user's controller until its result is stable.
 const maxProgramRuns = 20
 
-// runWithMeasurements runs the program on a view, after it has added the measured values that the program reads.
+// runWithMeasurements runs the user's controller with the metrics that it needs. Only a run reveals which metrics those are.
+// So it fetches them, adds them to the input and runs again, until no new ones are requested.
 func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
 	for round, more := 0, true; more && err == nil && round < maxProgramRuns; round++ {
 		p.values.samples.AddTo(view)
@@ -132,7 +135,8 @@ func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.View
 	return out, err
 }
 
-// View returns the current state of the mesh as the program sees it, with the measured values that it reads.
+// View returns the input that this controller would get now: the state of the mesh, and the metrics that the controller asks
+// for.
 func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
 	step, err := p.client.Live().planStep(ctx, api.LivePlanRequest{})
 	if err == nil {
@@ -141,27 +145,28 @@ func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
 	return step.View, err
 }
 
-// LivePreview is the result of a dry run of a live program.
+// LivePreview shows what a user-written controller would change. It comes from a dry run, which reruns the controller on its
+// own simulated results until they are stable.
 type LivePreview struct {
-	Preview                   // the changes from the current mesh to the end of the dry run
+	Preview                   // the net changes that the controller would make to the mesh
 	Runs    int               `json:"runs"`
-	Rests   bool              `json:"rests"`             // the output has converged: another run gives the same one
-	Holds   []topology.Hold   `json:"holds,omitempty"`   // the parts of the last output that wait or are not applied
-	Because map[string]string `json:"because,omitempty"` // the program's own explanations for its last output
-	Flips   []intent.Change   `json:"flips,omitempty"`   // without convergence: how the last two outputs differ
+	Rests   bool              `json:"rests"`             // true if the controller converged: its last two runs gave the same specs
+	Holds   []topology.Hold   `json:"holds,omitempty"`   // reasons why some of the changes would be delayed or blocked
+	Because map[string]string `json:"because,omitempty"` // explanations that the user's controller gave for its decisions
+	Flips   []intent.Change   `json:"flips,omitempty"`   // what still changed in the final run, if the controller never settled
 
-	output        intent.Output // the last output, with digests in place of names
+	output        intent.Output // specs from the controller's final run, with images and packages pinned
 	architectures []string
 }
 
-// Plan dry-runs the live program. It simulates the loss or drain of the hosts in what, and then runs the program
-// repeatedly on the state that its last output would produce, until the output stays the same. The time and the measured
-// values stay fixed. Plan changes nothing.
+// Plan dry-runs the user's controller, optionally simulating the loss or drain of hosts. It reruns the controller on the
+// simulated result of the previous run, until the specs stop changing. The clock and the metrics stay fixed meanwhile. The
+// real mesh is not changed.
 func (p *LiveProgram) Plan(ctx context.Context, what WhatIf) (plan LivePreview, err error) {
 	return p.PlanAt(ctx, what, time.Time{})
 }
 
-// PlanAt is Plan with another time in the view. The zero time stands for the present.
+// PlanAt is like Plan, but makes the controller believe that it runs at the given time. The zero time means now.
 func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (plan LivePreview, err error) {
 	if _, err := p.client.Live().List(ctx); err != nil {
 		return plan, err
@@ -185,11 +190,14 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 		if plan.output, err = p.runAndPinDigests(ctx, &step.View); err != nil {
 			break
 		}
-		if len(plan.output.Missing) > 0 { // the output is partial, and each step plans from the real mesh, so add earlier outputs
+		// A metric was missing, so this run may have produced only some of the specs. Carry over the rest from earlier runs,
+		// because the leader keeps no state between simulation steps.
+		if len(plan.output.Missing) > 0 {
 			plan.output.Intents = overlayIntents(before, plan.output.Intents)
 		}
 
-		// Stop when an output repeats: the program has converged, or it cycles.
+		// Stop once the user's controller returns specs that it has returned before. It has then either converged or entered
+		// a cycle.
 		sum := live.Sum(plan.output.Intents)
 		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxProgramRuns {
 			plan.Flips = intent.Diff(before, plan.output.Intents)
@@ -214,7 +222,7 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 	return plan, err
 }
 
-// overlayIntents returns the intents of a partial output, together with the earlier intents that it does not replace.
+// overlayIntents merges two collections of specs. Where both declare the same object, the second wins.
 func overlayIntents(earlier, partial intent.Intents) intent.Intents {
 	keys := topology.KeysOf(partial)
 	apps := slices.DeleteFunc(slices.Clone(earlier.Apps), func(a intent.App) bool { return slices.Contains(keys, a.Name) })
@@ -223,8 +231,7 @@ func overlayIntents(earlier, partial intent.Intents) intent.Intents {
 	return intent.Intents{Apps: append(apps, partial.Apps...), Reflexes: append(reflexes, partial.Reflexes...), Senses: append(senses, partial.Senses...)}
 }
 
-// runAndPinDigests runs the live program with its measured values, and replaces the names of packages and images in its output by
-// digests.
+// runAndPinDigests runs the user's controller, and pins the packages and images in the resulting specs to digests.
 func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewData) (intent.Output, error) {
 	out, err := p.runWithMeasurements(ctx, view)
 	if err != nil {
@@ -263,7 +270,7 @@ func (p *LiveProgram) imageByDigest(digest string) *resolvedImage {
 func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.App) error {
 	pin := topology.Pin{Source: app.Run.Source()}
 	switch {
-	case app.Run.Build != nil: // nothing to pin: live.Pinned rejects an app with a build block
+	case app.Run.Build != nil: // controllers may not build images; a later check reports the error
 		return nil
 	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
 		return nil
@@ -312,8 +319,8 @@ func (p *LiveProgram) packAndPinLocalSource(ctx context.Context, source string) 
 	return err
 }
 
-// Apply dry-runs the program, builds it for the hosts, pushes it with its packages and images, and declares it. It refuses
-// a program whose output never converges.
+// Apply deploys the user's controller. It builds the controller for the hosts, uploads it with its packages and images, and
+// activates it. A dry run comes first, and rejects a controller that would keep changing the specs for ever.
 func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 	plan, err := p.Plan(ctx, WhatIf{})
 	if err == nil {
@@ -372,7 +379,7 @@ func (p *LiveProgram) push(ctx context.Context) error {
 	return p.images.push(ctx)
 }
 
-// Waits reports whether a change of the program would wait for an approval.
+// Waits reports whether any of the previewed changes would need manual approval.
 func (plan LivePreview) Waits() bool {
 	return slices.ContainsFunc(plan.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldApproval })
 }

@@ -14,7 +14,7 @@ import (
 // exceptions: they describe the whole mesh, so any host may answer them.
 type Local struct{ client *Client }
 
-// Local returns the calls for the agent's own host.
+// Local returns the part of the API that concerns only the connected agent's host.
 func (c *Client) Local() Local { return Local{c} }
 
 // Apps returns the status of the host's copies of an app, or of all apps for "".
@@ -58,7 +58,7 @@ func (l Local) Hosts(ctx context.Context) ([]api.Host, error) {
 	return get[[]api.Host](ctx, l.client, "/v1/local/hosts", nil)
 }
 
-// Services returns the service addresses as they work on the host.
+// Services returns the service addresses and backends that this host currently uses for load balancing.
 func (l Local) Services(ctx context.Context) (api.Services, error) {
 	return get[api.Services](ctx, l.client, "/v1/local/services", nil)
 }
@@ -83,7 +83,7 @@ func (l Local) MuteReflex(ctx context.Context, req api.ReflexMute) error {
 	return errorOnly(postOnce[ignoredBody](ctx, l.client, "/v1/local/reflexes/mute", req))
 }
 
-// ResetReflex resets the back-off of a reflex on the host.
+// ResetReflex clears the back-off delay of a self-healing rule on this host.
 func (l Local) ResetReflex(ctx context.Context, req api.ReflexAbout) error {
 	return errorOnly(postOnce[ignoredBody](ctx, l.client, "/v1/local/reflexes/reset", req))
 }

@@ -60,8 +60,8 @@ func parseChunk(line []byte) (chunk api.LogChunk, err error) {
 	return chunk, err
 }
 
-// Runs lists the latest runs of a job, or the placements of another app's copies, the newest first. last limits their
-// number; 0 means 20. missing names the hosts that returned no list.
+// Runs lists a job's most recent runs, newest first. For a long-running app, each stay of a copy on a host counts as a run.
+// The integer limits the number of entries, and 0 means 20. The second result names the hosts that returned no list.
 func (c *Client) Runs(ctx context.Context, target string, last int) (list []api.Run, missing []string, err error) {
 	return c.listRuns(ctx, "/v1/runs/", target, last)
 }

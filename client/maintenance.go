@@ -34,8 +34,9 @@ func (c *Client) CancelMaintenance(ctx context.Context) (topology.MaintenanceSta
 	return postOnce[topology.MaintenanceStatus](ctx, c, "/v1/maintenance/cancel", nil)
 }
 
-// FollowMaintenance waits until the maintenance with this id has ended, and returns its last status. It calls seen, unless
-// nil, with each status that it reads. It tolerates an unreachable agent or leader for up to patience.
+// FollowMaintenance waits until a rolling reboot or upgrade has ended, and returns its last status. The optional callback
+// receives every status that is polled. The duration says how long to keep trying while the agent or the leader is
+// unreachable.
 func (c *Client) FollowMaintenance(ctx context.Context, id uint64, patience time.Duration, seen func(topology.MaintenanceStatus)) (topology.MaintenanceStatus, error) {
 	defer c.showProgress("")
 	var last topology.MaintenanceStatus

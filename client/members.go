@@ -16,8 +16,8 @@ func HasMembers(st AppStatus) bool {
 	return st.Peers && len(st.Data) > 1 && st.Data[1].Backup != nil
 }
 
-// MembersOn returns the cluster members whose data is on a host: copies of apps that set peers and update.min_ready. The
-// members of an app come after those of the apps that it depends on.
+// MembersOn lists the copies of quorum-based apps, such as etcd, whose data is on the given host. Such apps are recognized
+// by the settings peers and update.min_ready. Dependencies come before the apps that need them.
 func (c *Client) MembersOn(ctx context.Context, host string) (members []string, err error) {
 	apps, err := c.Apps(ctx)
 	seen := map[string]bool{}
@@ -44,8 +44,9 @@ func (c *Client) MembersOn(ctx context.Context, host string) (members []string, 
 	return members, err
 }
 
-// ReplaceMember starts a cluster member whose host is lost on another host, without its data, and waits until it is ready.
-// It refuses unless at least update.min_ready of its peers are ready. timeout is as in Change.Wait.
+// ReplaceMember recovers one copy of a quorum-based app, such as etcd, from the loss of its host. It starts the copy
+// elsewhere with empty volumes, and waits until it is ready. At least update.min_ready other copies must be ready to supply
+// the data. The timeout works as in Change.Wait.
 func (c *Client) ReplaceMember(ctx context.Context, member string, timeout time.Duration) (host string, err error) {
 	app, _ := splitTarget(member)
 	st, err := c.Status(ctx, app)

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// Version returns the agent's release, host and mesh. It needs no mesh.
+// Version returns the agent's release and the names of its host and mesh. It works even before the agent has joined a mesh.
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
 	return get[api.Version](ctx, c, "/v1/version", nil)
 }
@@ -68,8 +68,8 @@ func (c *Client) Freeze(ctx context.Context, req api.FreezeRequest) (api.FreezeS
 	return postOnce[api.FreezeState](ctx, c, "/v1/freeze", req)
 }
 
-// Thaw resumes automatic actions: it ends all freezes that the leader knows, and those listed in req. Local.Freeze returns
-// the records to list.
+// Thaw resumes automatic actions by lifting every freeze that the leader knows of. To lift freezes that have not reached the
+// leader yet, read them with [Local.Freeze] and include them in the request.
 func (c *Client) Thaw(ctx context.Context, req api.ThawRequest) (api.FreezeState, error) {
 	return postOnce[api.FreezeState](ctx, c, "/v1/thaw", req)
 }

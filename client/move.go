@@ -24,8 +24,8 @@ func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (
 	return newChange(c, resp, err, waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeMove checks the progress of a move. A copy without data may get a new name. Its move is
-// done when a ready copy is on the target host and the original is gone.
+// judgeMove checks the progress of a move. A stateless copy may be replaced by one with a different number. In that case the
+// move is done once the original is gone and the target host has a ready copy.
 func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 	if len(list) == 0 {
 		return failedVerdict(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
@@ -67,8 +67,8 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 	return verdict{waitReason: statustext.NotSteady(list[0])}
 }
 
-// judgeGroupMove checks the progress of the move of a group. It is done when all copies have started
-// on the target host, and the one that the user named is ready.
+// judgeGroupMove checks the progress of moving several apps that must share a host. The move is complete once all their
+// copies have started on the target host, and the requested copy is ready.
 func judgeGroupMove(m api.MoveResponse, st AppStatus) verdict {
 	g := st.Group
 	switch {

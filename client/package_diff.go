@@ -13,8 +13,8 @@ import (
 // maxFileChanges is the most differing files of one package that a plan lists.
 const maxFileChanges = 20
 
-// diffPackages lists the differing files for each change of run.artifact or of a source. It leaves out a package that
-// cannot be listed: the change itself still shows.
+// diffPackages adds file-level detail to a plan. It lists the changed files in each app's package, and in the content
+// supplied for its files and volumes. Packages whose contents cannot be read are skipped.
 func (ps *packageSet) diffPackages(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
 	for _, ch := range changes {
 		i := slices.IndexFunc(ch.Fields, func(f intent.FieldChange) bool { return f.Path == "run.artifact" })

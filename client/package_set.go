@@ -19,14 +19,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// packageSet holds the packages that intents name. Local packages must be pushed before the
-// intents are committed.
+// packageSet holds the packages that a deployment needs. Those made from local files must be uploaded before the deployment
+// is committed.
 type packageSet struct {
 	client       *Client
 	local        []*artifact.Local // the packages made on this machine, without duplicates
 	pathByDigest map[string]string // the paths of the local packages, by digest
-	sources      map[string]string // the digests of the local packages for file and volume sources, by path
-	remote       []string          // packages that the intents name by digest
+	sources      map[string]string // local path to digest, for the content of apps' files and volumes
+	remote       []string          // digests of packages that are expected to be in the mesh already
 	urls         map[string]string // the URLs of packages on external servers, by digest
 
 	policy  *api.Signing // the mesh's signing policy; nil until first read

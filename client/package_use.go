@@ -11,9 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-// mentionsPackageFileName reports whether the command or the environment of an app mentions the file name of its package, as in
-// java -jar shop.jar. Such a zip is not unpacked. An app that uses the unpacked content, as with java -cp ., is unaffected
-// and keeps its digest.
+// mentionsPackageFileName reports whether an app's command or environment refers to the package file itself, as in "java
+// -jar shop.jar". If so, the file must be shipped intact, although zip archives are normally unpacked.
 func mentionsPackageFileName(app intent.App, name string) bool {
 	if filepath.Ext(name) == "" {
 		return false

@@ -37,7 +37,7 @@ func (c *Client) PushPackage(ctx context.Context, path string, signatures ...str
 	return api.Artifact{Digest: out.Digest, Name: l.Name, Size: l.Size, Hosts: out.Hosts, Apps: []string{}, SignedBy: append([]string{}, b.signers...)}, nil
 }
 
-// RemovePackage removes a package that no app names from all hosts.
+// RemovePackage deletes a package from all hosts. No app may be using it.
 func (c *Client) RemovePackage(ctx context.Context, digest string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/artifacts/"+url.PathEscape(digest)))
 }

@@ -111,8 +111,8 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	return withNonNilLists(p), err
 }
 
-// beginPlan refuses a file that would prune its whole set by mistake, and reports the images
-// that have changed.
+// beginPlan rejects an empty input file if pruning is on, because that would delete every app of the group. It then reports
+// the images that have changed.
 func (dep *Deployment) beginPlan() error {
 	if dep.decl.Prune && dep.decl.Path != "" {
 		if err := dep.decl.checkNotEmpty("plan"); err != nil {

@@ -14,16 +14,17 @@ import (
 // ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.
 type ProjectOptions = load.ProjectOptions
 
-// The values of ProjectOptions.Form. They matter if the services of a project have the names of apps that an earlier
-// release deployed. By default LoadWith compares services and apps, and fails if it is unsure whether they match.
+// The values of ProjectOptions.Form. Older ganglion releases translated Compose files into apps differently. These values
+// say how to treat existing apps that may stem from such a translation. By default LoadWith compares them with the project's
+// services, and fails if it is unsure.
 const (
-	FormEarlier = load.FormEarlier // the existing apps belong to the project, and stay as the earlier release converted them
+	FormEarlier = load.FormEarlier // the existing apps are this project's; keep the legacy Compose translation
 	FormNew     = load.FormNew     // the existing apps with the same names do not belong to the project
-	FormConvert = load.FormConvert // the existing apps belong to the project, and are converted to the current form
+	FormConvert = load.FormConvert // the existing apps are this project's; migrate to the new Compose translation
 )
 
-// Sets lists the apps with their sets and service names. A leader of an earlier release answers with
-// the code api.CodeNotFound.
+// Sets lists each app with its Compose service name and its set, which is the group of apps that it was applied with. An
+// older leader answers with the code api.CodeNotFound.
 func (c *Client) Sets(ctx context.Context) (api.Sets, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", nil)
 	return sets, explainUnknownRoute(err)
@@ -75,8 +76,9 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 	return mesh, err
 }
 
-// readMeshFromOldLeader is readMeshForProject for a leader of an earlier release, which exposes the sets only in its snapshot. A
-// caller who may not read the snapshot gets the apps without their sets.
+// readMeshFromOldLeader is the fallback of readMeshForProject for a leader that runs an older release. Such a leader reveals
+// which project owns an app only in its snapshot. Without permission to read the snapshot, the apps are returned without
+// owners.
 func (c *Client) readMeshFromOldLeader(ctx context.Context) (*load.Mesh, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if isCode(err, api.CodeDenied) {
@@ -98,8 +100,8 @@ func (c *Client) readMeshFromOldLeader(ctx context.Context) (*load.Mesh, error) 
 	return mesh, nil
 }
 
-// meshFromState extracts the apps, secrets and capabilities that the conversion of a project needs from a snapshot's
-// state.
+// meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a
+// Compose project into apps.
 func meshFromState(state *topology.State) *load.Mesh {
 	mesh := &load.Mesh{SecretSets: map[string]string{}, BelowLineage: state.Level() < topology.LineageLevel}
 	for _, a := range state.Apps() {

@@ -50,8 +50,9 @@ type Rebuild struct {
 	Copies  []RebuildCopy // the copies that wait for their data
 	// Undeclared lists the copies that have backups in the repository, but whose apps are not in the backup of the mesh.
 	Undeclared []string
-	// Missing lists those copies in the Undeclared field whose last backup is newer than the mesh's backup. The remaining
-	// undeclared copies belong to deleted apps.
+	// Missing lists copies whose apps were probably deployed after the mesh's state was last backed up. Their data has a
+	// newer backup, but their specs are lost. It is a subset of the Undeclared field, whose other entries belong to deleted
+	// apps.
 	Missing []string
 
 	client     *Client
@@ -64,7 +65,7 @@ type Rebuild struct {
 // RebuildCopy is a copy whose data a Rebuild is to bring back.
 type RebuildCopy struct {
 	Copy   string
-	Target string    // the backup target to restore from; empty if no backup can start the copy
+	Target string    // backup target to restore from; empty if the copy cannot be restored automatically
 	Taken  time.Time // the time of its last backup in the request's repository; zero: there is none
 }
 
@@ -129,8 +130,8 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 	return r, r.planRestore(present, last)
 }
 
-// chooseMesh returns the name of the mesh to rebuild. wanted is the user's choice, and own is the agent's mesh; both may
-// be empty.
+// chooseMesh picks which of the backed-up meshes to rebuild, and returns its name. A name that the user requested comes
+// first. Without one, it takes the only mesh in the repository, or else the mesh that the agent is in.
 func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
 	var meshes []string
 	for _, b := range list {
@@ -154,9 +155,8 @@ func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
 	return "", &MeshChoiceError{meshes}
 }
 
-// lastBackups returns the last backup of a mesh and of each of its copies, keyed by what was backed up. A non-zero at
-// excludes backups after that time. Otherwise backups dated in the future are skipped, unless there are no others for that
-// key.
+// lastBackups returns the newest backup of the mesh's state and of each copy, keyed by what was backed up. If a cutoff time
+// is given, later backups are ignored. Without a cutoff, a backup dated in the future is used only as a last resort.
 func lastBackups(list []savedBackup, mesh string, at time.Time) map[string]savedBackup {
 	last, horizon := map[string]savedBackup{}, time.Now().Add(api.BackupSkew)
 	for _, b := range list {
@@ -198,8 +198,9 @@ func (c *Client) presentState(ctx context.Context) (*topology.State, error) {
 	return b.State, err
 }
 
-// planRestore lists the declarations and volumes that the present mesh still lacks. A rebuild restores all declarations in one
-// commit, which raises the mesh's era above 1. So declarations in era 1 do not come from a rebuild, and are refused.
+// planRestore works out which declarations and volumes still have to be restored. If the mesh already has declarations, they
+// must come from an interrupted rebuild, which is then resumed. Every restore increments the mesh's era counter. So a
+// non-empty mesh still in era 1 is in regular use, and is not overwritten.
 func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBackup) error {
 	r.Resumes = len(topology.RestoreChanges(present, topology.Restore{})) > 0
 	if r.Resumes && present.Era() == 1 {
@@ -218,7 +219,8 @@ func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBack
 
 	for _, a := range apps {
 		backup, _ := a.Spec.Backup()
-		if a.Spec.DumpPort() != "" { // a cluster's dump is loaded while the cluster runs, so no copy can start from it
+		// This app's dump can only be loaded into a running database cluster, so its copies cannot be restored one by one.
+		if a.Spec.DumpPort() != "" {
 			backup.To, r.Clusters = "", append(r.Clusters, a.Spec.Name)
 		}
 		for _, h := range a.Homes {
@@ -242,9 +244,9 @@ func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBack
 // unknownHome stands for the host of a copy that was placed after the backup of the mesh.
 const unknownHome = "(unknown)"
 
-// assumedDataLocations returns a home (the record of where a copy's data lives) for each copy of an app that may have had data,
-// and marks its volumes as filled. The backup of the mesh can be older than a copy's first file, and even than its
-// placement.
+// assumedDataLocations returns a data record for every copy of an app that may have had data. It assumes that all their
+// volumes held files. The saved mesh state cannot settle that, because a copy may have been placed or written to after the
+// state was saved.
 func assumedDataLocations(a topology.App, last map[string]savedBackup) (homes []topology.Home) {
 	if !a.KeepsData() {
 		return nil
@@ -253,7 +255,8 @@ func assumedDataLocations(a topology.App, last map[string]savedBackup) (homes []
 	if a.Spec.Count != nil {
 		declared = *a.Spec.Count
 	} else if a.Spec.PerHost && len(a.Homes) > 0 {
-		declared = 0 // assume no further copies: unused copy numbers belong to removed hosts
+		// For a per-host app, trust the recorded copies. A missing copy 0 only means that its host was removed.
+		declared = 0
 	}
 
 	for n := range intent.MaxCopies {

@@ -10,13 +10,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// chooseAmongSameNameMeshes picks one of several meshes with the same name. It returns the backups of that mesh, and of the
-// meshes that it was recovered from. wanted is a prefix of its id, or empty. own is the id of the agent's mesh.
+// chooseAmongSameNameMeshes handles a repository in which several meshes have the same name. It selects one by the user's ID
+// prefix, if given, and otherwise prefers the agent's own mesh. It returns the backups of that mesh, and of the meshes that
+// it was recovered from.
 func chooseAmongSameNameMeshes(list []savedBackup, name, wanted, own string) ([]savedBackup, error) {
 	list = slices.DeleteFunc(slices.Clone(list), func(b savedBackup) bool { return b.mesh != name })
 	former, replaced := meshPredecessors(list)
 	ids := slices.Sorted(maps.Keys(former))
-	if wanted == "" { // skip replaced meshes only by default, because the recovery may have been a drill
+	// Ignore meshes that a recovery has superseded. The user can still select one by its ID, for example if that recovery
+	// was only a test.
+	if wanted == "" {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return replaced[id] })
 	}
 	choices := make([]string, len(ids))
@@ -41,8 +44,9 @@ func chooseAmongSameNameMeshes(list []savedBackup, name, wanted, own string) ([]
 	return nil, &MeshChoiceError{choices}
 }
 
-// backupsOfMesh returns the backups that belong to the mesh with the given id. It includes backups without a mesh id, and
-// those that the mesh's predecessors made before it first backed itself up. list must be sorted oldest first.
+// backupsOfMesh returns the backups that belong to the mesh with the given ID, including those that carry no ID. A mesh that
+// was rebuilt from a lost one also inherits the lost mesh's backups, up to the time of its own first backup. The list must
+// be sorted oldest first.
 func backupsOfMesh(list []savedBackup, id string, former []string) (own []savedBackup) {
 	begun := false
 	for _, b := range list {
@@ -54,13 +58,14 @@ func backupsOfMesh(list []savedBackup, id string, former []string) (own []savedB
 	return own
 }
 
-// meshPredecessors maps the id of each mesh that has backed itself up to the ids of the meshes that it was recovered from. It
-// also returns the meshes that a recovered one has replaced. list has the oldest backup first.
+// meshPredecessors works out from the backups which mesh was rebuilt from which. The first result maps a mesh's ID to the
+// IDs of its ancestors. The second holds the IDs of meshes that a rebuilt one has superseded. The list must be sorted oldest
+// first.
 func meshPredecessors(list []savedBackup) (former map[string][]string, replaced map[string]bool) {
 	former, replaced = map[string][]string{}, map[string]bool{}
 	for _, b := range list {
-		// A mesh that still makes backups after it was recovered elsewhere has not been replaced: that recovery was only a
-		// drill.
+		// This backup proves that its mesh was still running. So no earlier rebuild has superseded that mesh; any such
+		// rebuild was a test.
 		delete(replaced, b.meshID)
 		if b.meshID == "" || b.subject != restic.MeshSubject {
 			continue

@@ -46,7 +46,8 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 			return done, err
 		}
 	}
-	if ChangesHosts(r.Changes) { // agents restart to apply host blocks, and copies may need the paths that those allow
+	// Let the hosts apply their restored settings first. That restarts the agents, and copies may depend on those settings.
+	if ChangesHosts(r.Changes) {
 		if err := r.client.AwaitHostBlocks(ctx, timeout); err != nil {
 			return done, err
 		}
@@ -79,8 +80,8 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 	return done, ctx.Err()
 }
 
-// awaitDumpLoad waits until a copy whose app declares a dump has loaded that dump. To start, the copy may need the data of
-// other copies.
+// awaitDumpLoad waits until a restored copy has imported its database dump, if it has one. Call it only after restoring all
+// copies, because this one may be unable to start without the others.
 func (r *Rebuild) awaitDumpLoad(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
 	name, _ := splitTarget(d.Copy)
 	app, _ := r.savedState.App(name)
@@ -94,8 +95,9 @@ func (r *Rebuild) awaitDumpLoad(ctx context.Context, d topology.CopyData, timeou
 	return err
 }
 
-// restoreMeshState restores everything except the volumes. Each step can be repeated. The declarations come last, because
-// they mark this part as done, and the new mesh then backs itself up.
+// restoreMeshState restores everything except volume data. Each step is safe to repeat. The declarations come last, because
+// a resumed rebuild skips this function once they exist. They also turn on backups of the new mesh, which must not capture a
+// half-restored state.
 func (r *Rebuild) restoreMeshState(ctx context.Context) error {
 	c := r.client
 	if err := r.restoreSettings(ctx); err != nil {
@@ -177,7 +179,8 @@ func (r *Rebuild) restorePackages(ctx context.Context) error {
 	for {
 		file, err := files.Next()
 		if errors.Is(err, io.EOF) {
-			_, err = io.Copy(io.Discard, from) // read on to get restic's error, because it ends the tar archive even after a failure
+			// restic writes a well-formed tar archive even when it fails. Drain the pipe to learn its exit status.
+			_, err = io.Copy(io.Discard, from)
 			return err
 		}
 		if err != nil {
@@ -204,8 +207,8 @@ func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content
 	return nil
 }
 
-// restoreCopy starts a copy from its last backup, and waits for the data. It does not wait until the
-// copy is ready, which may need the data of another copy. It adds the backup to taken.
+// restoreCopy restores a copy from its latest backup, which it appends to usedBackups. It waits for the data to arrive. It
+// does not wait for readiness, which may depend on copies that are not restored yet.
 func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration, taken *[]api.Backup) (topology.CopyData, error) {
 	c := r.client
 	if app, _ := splitTarget(cp.Copy); slices.Contains(r.Clusters, app) {
@@ -232,7 +235,8 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	}
 
 	judge := func(_ context.Context, list []AppStatus) verdict {
-		return judgeDataArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list) // revision 1 accepts any data that the rebuilt mesh has restored
+		// Ask for the lowest possible revision, so that any completed restore counts, even one from an earlier attempt.
+		return judgeDataArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list)
 	}
 	result, err := c.awaitGoal(ctx, waitGoal{app: app, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
 	if err != nil {

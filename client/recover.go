@@ -14,8 +14,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 )
 
-// Recover starts a copy such as "db/0" from its mirror, a backup or kept data. Its current data is moved to the directory
-// removed/. An app with one copy needs no number. Do not call Wait on the result of a dry run.
+// Recover replaces the data of a copy such as "db/0" and restarts it. The source is a mirror, a backup, or old data that a
+// host has retained. The replaced data is set aside on its host, not deleted. An app with one copy needs no number. Do not
+// call Wait on the result of a dry run.
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
@@ -23,13 +24,16 @@ func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequ
 	if resp.Live {
 		judge = func(_ context.Context, list []AppStatus) verdict { return judgeDumpLoad(resp, list, time.Now()) }
 	}
-	if len(resp.Group) > 0 { // for a group of apps, the mesh may have chosen another member's copy
+	// Apps that share a host are recovered together. Watch the app named in the response, which may differ from the
+	// requested one.
+	if len(resp.Group) > 0 {
 		app, _ = splitTarget(resp.Copy)
 	}
 	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeDumpLoad checks whether a running copy has loaded a dump. A load counts as progress while it runs.
+// judgeDumpLoad checks whether a running copy has finished importing a database dump. The wait never times out while the
+// import is running.
 func judgeDumpLoad(r api.RecoverResponse, list []AppStatus, now time.Time) verdict {
 	if len(list) == 0 {
 		return deletedVerdict(r.Copy)
@@ -127,7 +131,7 @@ func judgeBackup(target string, list []AppStatus) verdict {
 	for _, d := range list[0].Data {
 		switch {
 		case d.Copy != target && list[0].App != target && (d.Backup == nil || d.Backup.Series == ""):
-		case d.Backup == nil && list[0].Data[0].Backup != nil: // only copy 0 is backed up, because it has the shared volumes or the app's single dump
+		case d.Backup == nil && list[0].Data[0].Backup != nil: // skip this copy: the backup of copy 0 covers the whole app
 		case d.Backup == nil:
 			return failedVerdict(OutcomeSuperseded, list[0], "%s no longer declares a backup", list[0].App)
 		case d.Backup.Pending:

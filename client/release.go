@@ -46,8 +46,9 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 	return lines, err
 }
 
-// emptiedSecretWarnings returns a warning for each secret that a Compose deployment empties in the environment of an app that
-// writes data. A plan does not show this as a changed secret, because an empty value is not stored as a secret.
+// emptiedSecretWarnings warns if a Compose deployment would replace a secret, such as a database password, with an empty
+// string. Only stateful apps are checked. A plan does not list this as a changed secret, because empty values are not stored
+// as secrets.
 func (dep *Deployment) emptiedSecretWarnings(ctx context.Context) (lines []string, _ error) {
 	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, intent.App.WritesData) {
 		return nil, nil
@@ -78,9 +79,10 @@ func emptiesSecret(before, after intent.App, secret string) bool {
 	return false
 }
 
-// StartSuccessors is the first half of pruning a Compose project: it applies the deployment without removing any app, and
-// waits until the apps are ready. The apps to be removed keep their routes and published ports until Apply. It does
-// nothing if every app has worked before, or if the new apps cannot run beside the old ones.
+// StartSuccessors avoids downtime when new Compose services replace old ones. It applies the deployment without deleting
+// anything, and waits until the apps are ready. A later Apply deletes the old apps, which keep their routes and published
+// ports until then. It does nothing if all apps have had a successful rollout already, or if old and new cannot run side by
+// side.
 func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duration) error {
 	d := dep.decl
 	if !d.Prune || d.Project == nil || d.CopyData {
@@ -110,8 +112,8 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 		}
 	}
 
-	// Plan the whole change first, so that its first half is not applied if the whole would be refused. If only the user's
-	// consent (PartVolumes) is missing, the later Apply call reports that.
+	// Dry-run the complete deployment, including its deletions, and start nothing if it would be refused. If it would detach
+	// volume data without permission, leave the error to the later Apply.
 	whole, err := post[struct{ Parted []topology.PartedVolume }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
 	if err != nil || len(whole.Parted) > 0 && !d.PartVolumes {
 		return err
@@ -119,12 +121,12 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 
 	change, err := first.Apply(ctx)
 	if err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeInvalid}, api.CodeOf(err)) {
-		return nil // the later Apply call makes the whole change at once, or reports the same refusal
+		return nil // The leader rejects running old and new apps side by side. Let the later Apply try the deployment in a single step.
 	} else if err != nil {
 		return err
 	}
 	dep.committedChanges = append(dep.committedChanges, change.Response.Changes...)
-	// Show these warnings now: the later Apply call finds the updates already done, and does not get them again.
+	// The leader sends these warnings only once, so the later Apply could not show them.
 	for _, warning := range slices.Concat(change.Response.UpdateWarnings, change.Response.EarlierData) {
 		dep.client.notifyf(NoticeWarning, "%s", warning)
 	}
@@ -140,9 +142,9 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	return nil
 }
 
-// retiringApps returns the apps whose Compose service was removed but that stay to share their volumes, and that can keep
-// running until the prune. It leaves out an app if another app, such as a new database, is to take over a volume that it
-// writes.
+// retiringApps returns the apps whose Compose service was removed while other apps still mount their volumes. They may keep
+// running until their replacements are ready. An app is left out if a replacement takes over a volume that it writes, since
+// both must not run at once.
 func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
 	replaced := map[string]bool{}
 	for _, app := range apps {

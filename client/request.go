@@ -100,8 +100,8 @@ func formatIfPositive[N int | time.Duration](n N) string {
 	return fmt.Sprint(n)
 }
 
-// streamLines yields the parsed lines of a streamed answer, and then the error that ended it, if any. The callback missing,
-// unless nil, gets the hosts whose part of the answer is missing.
+// streamLines yields the parsed lines of a streamed response, followed by any error that ended it. If some hosts could not
+// be queried, their names are passed to the optional onMissingHosts callback.
 func streamLines[T any](ctx context.Context, c *Client, path string, query url.Values, missing func([]string), parse func([]byte) (T, error)) iter.Seq2[T, error] {
 	head := func(h http.Header) {
 		if hosts := h.Values(api.HeaderMissing); missing != nil && len(hosts) > 0 {

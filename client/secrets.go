@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Secrets lists the secrets and the apps that use them. No call returns a value.
+// Secrets lists the secrets and the apps that use them. The secret values themselves can never be read back through the API.
 func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
 	list, err := get[[]api.Secret](ctx, c, "/v1/secrets", nil)
 	return list, explainUnknownRoute(err)
@@ -23,9 +23,9 @@ func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRe
 	return newChange(c, resp, explainUnknownRoute(err), secretRolloutGoal(resp.Versions))
 }
 
-// EarlierValues returns the secret versions to restore when the given apps are rolled back. It covers the set's secrets
-// whose values changed together with the apps' current versions. Each secret's name maps to the version that those apps used
-// when they last worked.
+// EarlierValues finds the secrets that should be rolled back along with the given apps. It maps each secret's name to the
+// version used in the apps' previous successful rollout. Only secrets that belong to the named project and have changed
+// since that rollout are included.
 func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (map[string]int, error) {
 	secrets, err := c.Secrets(ctx)
 	if err != nil {

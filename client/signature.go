@@ -126,8 +126,8 @@ func (ps *packageSet) signingPolicy(ctx context.Context) (api.Signing, error) {
 	return *ps.policy, nil
 }
 
-// fetchSignature downloads address with ending appended to its path. It returns
-// fs.ErrNotExist if the file is missing.
+// fetchSignature downloads the signature of a package. Its URL is the package's URL plus a suffix such as ".sig". It returns
+// fs.ErrNotExist if the server has no such file.
 func fetchSignature(ctx context.Context, client *http.Client, address, ending string) (string, error) {
 	if err := artifact.CheckURL(address); err != nil {
 		return "", err

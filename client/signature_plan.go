@@ -16,9 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// refusalsWithoutSignature filters the packages that a plan refuses for lack of a signature. It drops those with a valid signature
-// file next to them, because Apply would submit that file. For the others it adds why a signature that it found is not
-// valid.
+// refusalsWithoutSignature rechecks the packages that a plan rejected as unsigned, and returns those that Apply would reject
+// too. A package passes if a valid signature file lies next to it, because Apply uploads that file. If the file is invalid,
+// the reason is added to the rejection.
 func (ps *packageSet) refusalsWithoutSignature(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
 	defer ps.client.showProgress("")
 	ps.client.showProgress("checking signatures")

@@ -71,7 +71,8 @@ func (ps *packageSet) compareSources(ctx context.Context, changes []intent.Chang
 // maxDiffedFileSize is the size of the largest file whose lines are compared.
 const maxDiffedFileSize = 256 << 10
 
-// compareSource compares two sources by their digests. before is empty for a new source.
+// compareSource diffs two versions of a file or directory that is shipped with an app. Each version is given by its package
+// digest. The old digest is empty if the content is newly added.
 func (ps *packageSet) compareSource(ctx context.Context, before, after string) (topology.PackageChange, error) {
 	was, errWas := ps.listEntries(ctx, before)
 	is, errIs := ps.listEntries(ctx, after)
@@ -112,8 +113,8 @@ func (ps *packageSet) compareSource(ctx context.Context, before, after string) (
 	return out, errors.Join(errWas, errIs)
 }
 
-// entryFingerprints maps each path of a source to a text that differs whenever the entry does. It leaves out a non-empty
-// directory that the other source lacks, because the directory's content already shows the difference.
+// entryFingerprints returns a fingerprint for each path in one of two file trees that are being diffed. A non-empty
+// directory that exists only in this tree is omitted, because the diff lists its files anyway.
 func entryFingerprints(entries, other map[string]appfiles.Entry) map[string]string {
 	out := map[string]string{}
 	for name, e := range entries {
@@ -153,7 +154,8 @@ func reasonToHideLines(e appfiles.Entry) string {
 	return ""
 }
 
-// listEntries returns the entries of a packed source, by path. An empty digest has no entries.
+// listEntries returns the files, directories and links in the package with the given digest, by path. It returns nil if the
+// digest is empty.
 func (ps *packageSet) listEntries(ctx context.Context, digest string) (map[string]appfiles.Entry, error) {
 	texts, err := ps.readTextFiles(ctx, digest, appfiles.ListName)
 	if err != nil || digest == "" {

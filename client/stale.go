@@ -12,15 +12,15 @@ import (
 // election, unless too many voters are lost to elect a leader. Their answers may be out of date, so use them only for
 // display. For decisions use the reads of Client, which only the leader answers.
 //
-// Use a Stale for one batch of reads, from one goroutine: once a read has found no leader, the later ones do not look for
-// one.
+// Create a new reader for each batch of reads, and use it from one goroutine. Once a read has found no leader, later reads
+// through the same reader do not look for one.
 type Stale struct {
 	client *Client
 	// Leaderless describes the last answer that came without a leader. It is nil if the leader gave all answers.
 	Leaderless *api.Leaderless
 }
 
-// Stale returns the reads that also answer without a leader.
+// Stale returns a read-only API that works even if the mesh has no leader. Its results may be out of date.
 func (c *Client) Stale() *Stale { return &Stale{client: c} }
 
 func getStale[T any](ctx context.Context, s *Stale, path string, query url.Values) (T, error) {
@@ -49,8 +49,8 @@ func (s *Stale) Apps(ctx context.Context, app string) (list []AppStatus, cursor 
 	return list, head.Get(api.HeaderCursor), err
 }
 
-// Hosts lists the hosts like Client.Hosts, but also answers when the mesh has no leader. That answer lacks labels, claimed
-// addresses and the notes of other hosts.
+// Hosts lists the hosts like Client.Hosts, but works even if the mesh has no leader. In that case the result lacks labels,
+// claimed addresses and other hosts' warnings.
 func (s *Stale) Hosts(ctx context.Context) ([]api.Host, error) {
 	return getStale[[]api.Host](ctx, s, "/v1/hosts", url.Values{})
 }

@@ -32,8 +32,8 @@ func (v verdict) finalError() error {
 	return v.shortfall
 }
 
-// requireStable clears v.done until it has been true for v.stableFor. *since records when done was first seen, and is
-// reset to zero when done is false.
+// requireStable debounces success: it reports a change as done only after it has looked done for v.stableFor without
+// interruption. The pointer argument keeps the start of that period between calls.
 func (v verdict) requireStable(since *time.Time) verdict {
 	switch {
 	case !v.done || v.stableFor == 0:

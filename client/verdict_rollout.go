@@ -34,7 +34,9 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 
 		v := judgeAppRollout(versions[app], st).requireSelectedPorts(st)
 		if job := st.AwaitedJob; v.fail != nil && st.Version == versions[app] && versions[job] != "" {
-			v = verdict{waitReason: statustext.NotSteady(st)} // keep waiting: the verdict on the job that this app waits for reports the cause
+			// This app is blocked by a job in the same deployment. Let the check of that job report the failure, since it
+			// knows the cause.
+			v = verdict{waitReason: statustext.NotSteady(st)}
 		}
 		if v.fail != nil {
 			return v.withBlockedApps(app, list)
@@ -62,8 +64,8 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 	return all
 }
 
-// requireSelectedPorts keeps the wait going while a port with a select check has no backend, because no copy passes that
-// check.
+// requireSelectedPorts treats a rollout as unfinished while a role-specific port has no backend. An example is a database
+// whose copies are all ready but have not elected a primary yet.
 func (v verdict) requireSelectedPorts(st AppStatus) verdict {
 	ports := st.UnselectedPorts()
 	if !v.done || v.shortfall != nil || len(ports) == 0 {
@@ -76,8 +78,8 @@ func (v verdict) requireSelectedPorts(st AppStatus) verdict {
 // maxDetailLines is the most lines of details in a progress message.
 const maxDetailLines = 8
 
-// fetchProgressLines returns a line for each copy whose host is fetching or unpacking its package. The previous version
-// keeps running meanwhile, and its Why field holds the progress.
+// fetchProgressLines returns a progress line for each copy whose host is downloading or unpacking its package. That includes
+// copies that still run the old version in the meantime.
 func fetchProgressLines(st AppStatus) (lines []string) {
 	for _, cp := range st.Copies {
 		if cp.Why != "" && (cp.State == topology.CopyFetching || cp.Ready && cp.Version != st.Version) {
@@ -125,7 +127,9 @@ func judgeAppRollout(version string, st AppStatus) verdict {
 		return v
 	}
 
-	if !st.Rollout.Trial() { // while the new version is on trial, leave a failing copy to the rollout to judge
+	// While the leader is still evaluating the new version, it handles failed copies itself, for example by rolling back.
+	// Otherwise a failed copy ends the wait.
+	if !st.Rollout.Trial() {
 		for _, cp := range st.Copies {
 			if cp.State != topology.CopyFailed || cp.Version != version {
 				continue
@@ -139,7 +143,7 @@ func judgeAppRollout(version string, st AppStatus) verdict {
 
 	v := verdict{waitReason: statustext.NotSteady(st), progressMark: rolloutProgressMark(version, st)}
 	if i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.SlowStart }); i >= 0 {
-		v.progressMark += " slow" // changing the marker restarts the timeout, once
+		v.progressMark += " slow" // count this as progress, so that a slow starter gets a fresh timeout
 		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass", st.Copies[i].ID)
 	}
 	return v
@@ -179,14 +183,14 @@ func judgeVersionMismatch(version string, st AppStatus) verdict {
 	return v
 }
 
-// migratedDataVerdict returns the verdict for an app that fails after a rollback, as its data may have been migrated. The
-// app's reason names the remedies.
+// migratedDataVerdict reports that an app still fails after a rollback. The likely cause is that the newer version has
+// already migrated its data.
 func migratedDataVerdict(st AppStatus) verdict {
 	return failedVerdict(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), notRolledBackAppsSuffix(st))
 }
 
-// notRolledBackAppsSuffix returns a message suffix that names the other apps in the same set that kept their new version when this app
-// was rolled back automatically. It returns "" if there are none.
+// notRolledBackAppsSuffix returns extra text for a rollback message, or "" if none is needed. An automatic rollback can
+// leave the project's other apps on their new versions. The text names them, and says how to roll them back too.
 func notRolledBackAppsSuffix(st AppStatus) string {
 	if len(st.Ahead) == 0 {
 		return ""
@@ -217,9 +221,9 @@ func isScheduleActive(st AppStatus) bool {
 // that reason. Hosts that have just started need a moment to report.
 const unplacedGrace = 3 * time.Second
 
-// judgePlacedCopies decides whether to stop waiting for an app that has unplaced copies. The wait ends once all placed
-// copies are ready at the given version and the rollout has ended, or once no copy has been placed for unplacedGrace. It
-// ends with an error if some copy was never placed and is not waiting for a particular host.
+// judgePlacedCopies ends the wait for an app that cannot be scheduled in full. If some copies run, it waits until they are
+// updated and ready. If none runs, it waits for unplacedGrace. An unscheduled copy is then an error, unless it has lost its
+// host or is waiting for a specific one.
 func judgePlacedCopies(version string, st AppStatus) (v verdict) {
 	without := statustext.Unplaced(st)
 	if len(without) == 0 {

@@ -65,9 +65,9 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 	return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrUnknownOutcome, err)
 }
 
-// callRaft runs do, a blocking call into Raft, and stops waiting when ctx ends, because Raft's futures take no context. An
-// abandoned call ends soon after, when the leader loop or Raft stops. The caller may read variables written by do only if
-// callRaft returns nil.
+// callRaft makes a blocking Raft call cancellable, because Raft's futures take no context. It runs the callback in a
+// goroutine, and stops waiting when ctx ends. The callback may then still be running, until the leader loop or Raft stops.
+// Its results are therefore safe to read only if callRaft returns nil.
 func (n *Node) callRaft(ctx context.Context, do func(*raft.Raft) error) error {
 	if !n.calls.enter() {
 		return ErrStopped
@@ -86,7 +86,9 @@ func (n *Node) callRaft(ctx context.Context, do func(*raft.Raft) error) error {
 			n.diskWork.recordFailure()
 		}
 		ended()
-		n.calls.leave() // leave first: an active call would make the caller's next Settle write a log entry
+		// Mark the call as finished before waking the caller. While any call is active, a consistent read must commit a log
+		// entry, which would slow down the caller's next read.
+		n.calls.leave()
 		done <- err
 	}()
 

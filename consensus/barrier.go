@@ -18,8 +18,9 @@ const (
 	barrierTimeout = 10 * time.Second
 )
 
-// barrierBatcher batches concurrent calls of Barrier and Settle into rounds. A caller always joins a round that has not
-// begun yet, because an entry proposed before the call would prove nothing to that caller.
+// barrierBatcher lets concurrent callers share one Raft barrier or leadership check. Each such batch is a round. A caller
+// always joins a round that has not started yet, because a running round could miss writes that were acknowledged just
+// before the call.
 type barrierBatcher struct {
 	mu           sync.Mutex
 	next         *barrierRound

@@ -36,7 +36,7 @@ func (n *Node) compactByAge(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// compact takes a snapshot, and leaves the last keep entries in the log.
+// compact takes a snapshot and truncates the log, keeping the given number of most recent entries.
 func (n *Node) compact(r *raft.Raft, keep uint64) error {
 	setTrailingLogs := func(entries uint64) error {
 		n.timeoutScaler.mu.Lock() // timeoutScaler.apply reloads the configuration too

@@ -76,8 +76,8 @@ type Config struct {
 	Slowdown func() int
 
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
-	HeartbeatEvery time.Duration // how often an idle leader commits a test entry; default 10 min
-	StuckAfter     time.Duration // how long a test entry may take before Run fails; default 10 s
+	HeartbeatEvery time.Duration // how often an idle leader commits a no-op to test its log; default 10 min
+	StuckAfter     time.Duration // Run fails if the leader cannot commit a no-op entry within this time; default 10 s
 	Stability      time.Duration // wait before a lost server is replaced or its replacement is trusted; default 10 s
 	LowSpace       int64         // bytes free below which this server gives leadership away; default 64 MiB, negative: never
 	Reserve        int64         // bytes held in a file that is deleted on a full disk; default 16 MiB, negative: none
@@ -135,8 +135,8 @@ func (c *Config) applyDefaults() {
 	}
 }
 
-// heartbeatInterval returns the interval between the leader's heartbeats. It is short enough that a heartbeat may
-// arrive half a timeout late.
+// heartbeatInterval returns the time between two heartbeats of the leader. It is half of the followers' heartbeat timeout,
+// which leaves the other half as a margin for delays.
 func (c *Config) heartbeatInterval() time.Duration {
 	return heartbeatInterval * time.Duration(c.Timing)
 }
@@ -148,9 +148,9 @@ func (c *Config) raftConfig(id string) *raft.Config {
 	rc.LocalID = raft.ServerID(id)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // the leader's lease must outlast the pauses that delayHeartbeat adds
-	// Raft sends an append to each follower every CommitTimeout, even when idle. The default of 50 ms costs an idle leader
-	// more than all its other work. A longer timeout does not delay a lagging follower, because runCommitWatchdog commits an entry to
-	// trigger an append.
+	// Use a long CommitTimeout to save CPU time. Raft sends an append to each follower at this interval even when idle, and
+	// the default of 50 ms would dominate an idle leader's load. A lagging follower need not wait this long:
+	// runCommitWatchdog commits a no-op entry, which makes Raft send an append at once.
 	rc.CommitTimeout = commitTimeout
 	rc.TrailingLogs = trailingLogs
 	rc.ShutdownOnRemove = false

@@ -67,15 +67,17 @@ func (l *trackingTransport) sendAppend(id raft.ServerID, to raft.ServerAddress, 
 	switch {
 	case err != nil:
 	case resp.Term > req.Term:
-		wakeup.Send(l.followerLags) // trigger an append: Raft ignores a newer term in the answer to a heartbeat
+		// The follower has a newer term, so this leader must step down. Raft checks the term only in replies to appends, not
+		// in replies to heartbeats, so trigger an append.
+		wakeup.Send(l.followerLags)
 	case resp.Success:
 		l.polls.recordConfirmation(id, req.Term, poll)
 	}
 	return err
 }
 
-// leadershipPolls tracks the calls of Confirm. Each call opens a numbered poll, and for each follower the tracker
-// records the latest poll that the follower has confirmed.
+// leadershipPolls tracks whether the followers still accept this server as their leader. Each leadership check gets a
+// sequence number. For each follower, it records the number of the latest check that the follower has confirmed.
 type leadershipPolls struct {
 	answered *changeNotifier
 
@@ -85,8 +87,8 @@ type leadershipPolls struct {
 }
 
 type polledFollower struct {
-	term, agreed uint64 // Raft term and number of the latest poll that the follower has confirmed
-	asked        uint64 // the latest poll for which an extra heartbeat was sent
+	term, agreed uint64 // Raft term and number of the latest leadership check that the follower confirmed
+	asked        uint64 // number of the latest leadership check that sent this follower a heartbeat
 	asking       bool   // an extra heartbeat is in flight; at most one per follower
 }
 
@@ -107,8 +109,8 @@ func (p *leadershipPolls) latestPoll() uint64 {
 	return p.opened
 }
 
-// tallyPoll reports whether a majority of voters has confirmed a poll. If not, it returns the voters to which the caller
-// must send a heartbeat.
+// tallyPoll reports whether a majority of voters has confirmed the leadership check with the given number. If not, it
+// returns the voters to which the caller must send a heartbeat.
 func (p *leadershipPolls) tallyPoll(poll, term uint64, self raft.ServerID, servers []raft.Server) (won bool, ask []raft.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -23,9 +23,9 @@ const (
 	pruneEvery            = time.Hour
 )
 
-// diskGuard watches the free space for the log. Below a threshold, this server gives up leadership. When a write fails
-// for lack of space, the guard deletes its reserve file, so that the next start can open and extend the log. Service
-// then resumes by itself once space is free.
+// diskGuard watches the free space for the log. Below a threshold, this server gives up leadership. When a write fails for
+// lack of space, the monitor deletes its reserve file, so that the next start can open and extend the log. Service then
+// resumes by itself once space is free.
 type diskGuard struct {
 	dir          string
 	lowThreshold int64

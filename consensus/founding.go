@@ -6,9 +6,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Founded returns a state in which only the mesh's CA and feature level may be relied on. Once the applied state has both,
-// that state is returned. A server that restarts without a snapshot needs Founded: it applies no entry until a leader is
-// elected, but needs the CA to take part in the election.
+// Founded provides the mesh's CA and feature level even before a leader is elected. Callers must not rely on any other part
+// of the returned state. A server that restarts without a snapshot applies no log entry until there is a leader, yet it
+// needs the CA to take part in the election. Until the state machine has caught up, both values therefore come from a scan
+// of the log at startup.
 func (n *Node) Founded() *topology.State {
 	if s := n.State(); s.MeshID() != "" && s.Level() >= n.founded.Level() {
 		return s

@@ -65,8 +65,8 @@ func (p *publishedState) changed(rev uint64) <-chan struct{} {
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
 
-// fsm adapts the pure topology to raft. Raft calls Apply, Snapshot and Restore
-// from one goroutine; Persist runs beside them on an immutable state.
+// fsm implements raft.FSM on top of the state machine in package topology. Raft calls Apply, Snapshot and Restore from one
+// goroutine. A snapshot's Persist method may run concurrently, which is safe because the state is immutable.
 type fsm struct {
 	*publishedState
 	release topology.Release // describes which commands this server's release understands
@@ -121,7 +121,7 @@ func (f *fsm) stateAfter(index uint64, data []byte) (next *topology.State, resul
 }
 
 // dryRun applies an entry to the current state and discards the result. It returns an error only for a panic, which would
-// halt every server if the entry were committed (S14).
+// halt every server if the entry were committed.
 func (f *fsm) dryRun(data []byte) error {
 	f.applying.Lock()
 	defer f.applying.Unlock()
@@ -163,7 +163,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 
 type snapshot struct{ state *topology.State }
 
-// Persist writes the snapshot; raft flushes it to disk before it counts.
+// Persist writes the snapshot. Closing the sink syncs it to disk, and only then does Raft use it.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	var err error
 	bug := panics.Catch(func() { err = s.state.Write(sink) })

@@ -16,10 +16,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// The files of a server, below Config.Dir. The log stores the server's id, and a file beside it has a copy. A host that
-// loses its log therefore loses its id, and can never vote as the server that had more entries. The membership marker
-// is outside the Raft directory, so that a host that lost its log cannot found a second mesh under the first one's
-// name.
+// Names of a server's files, below Config.Dir. The server id is stored in the Raft log and repeated in a file beside it. A
+// host that loses its log thus also loses its id, and must rejoin as a new server. Voting under the old id would be unsafe,
+// because the host has forgotten entries that it acknowledged. The "was-member" marker file lies outside the Raft directory
+// and survives such a loss. It keeps the host from bootstrapping a second mesh with the same name.
 const (
 	raftDirName         = "raft"
 	idFileName          = "server-id"
@@ -138,7 +138,7 @@ func Wipe(dir string) error {
 	if err := os.RemoveAll(dead); err != nil {
 		return fmt.Errorf("wipe server: %w", err)
 	}
-	// Rename the directory first, so that a crash cannot leave half a log with an id.
+	// Rename the directory before deleting it. A crash could otherwise leave a partly deleted server that still looks valid.
 	if err := os.Rename(live, dead); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wipe server: %w", err)
 	}

@@ -29,11 +29,12 @@ const (
 	levelGossipTimeout = 8 * time.Second
 )
 
-// featureLevelTracker is the leader's record of the highest mesh level that all servers support.
+// featureLevelTracker records, on the leader, the highest feature level that all servers support. A feature level is a
+// version number that determines which commands the Raft log may contain.
 type featureLevelTracker struct {
 	mu         sync.Mutex
 	term       uint64 // the leader's term in which the record was made
-	common     uint   // highest level that every server understands
+	common     uint   // highest feature level (log format version) that every server supports
 	since      time.Time
 	recordedAt time.Time
 }
@@ -61,9 +62,9 @@ func (l *featureLevelTracker) levelInTerm(term uint64) (all uint, noted time.Tim
 	return l.common, l.recordedAt
 }
 
-// CheckLevel returns an error for a command that some voter may not understand. If the command needs a higher feature level
-// and all voters support it, CheckLevel raises the mesh to it. Unlike Apply, it refuses only after gossip has had time to
-// report an upgrade. That report arrives through Tend, so the goroutine that calls Tend must not call CheckLevel.
+// CheckLevel returns an error if some voter's release is too old for the command. If all voters support the command, it
+// raises the mesh's feature level as needed. Before it rejects a command, it waits briefly in case gossip reports that a
+// voter was just upgraded. Node.Tend records these reports, so the two methods must not be called from the same goroutine.
 func (n *Node) CheckLevel(ctx context.Context, cmd topology.Command) error {
 	if n.State().Level() >= n.machine.release.Level {
 		return nil
@@ -71,8 +72,9 @@ func (n *Node) CheckLevel(ctx context.Context, cmd topology.Command) error {
 	return n.ensureFeatureLevel(ctx, n.State().Proposal(cmd), time.Now().Add(levelGossipDelay), levelGossipTimeout)
 }
 
-// ensureFeatureLevel raises the mesh's feature level if cmd needs that, or returns an error if some server does not support it.
-// Before it refuses, it waits up to limit for a record of the servers' levels that is newer than the time after.
+// ensureFeatureLevel raises the mesh's feature level if the command requires it. It returns an error if some server does not
+// support the required level. A server may just have been upgraded, so it first waits until the servers' levels have been
+// read later than freshAfter, or until the timeout.
 func (n *Node) ensureFeatureLevel(ctx context.Context, cmd topology.Command, after time.Time, limit time.Duration) error {
 	release := n.machine.release
 	err := release.Fits(cmd, n.State().Level())
@@ -82,7 +84,9 @@ func (n *Node) ensureFeatureLevel(ctx context.Context, cmd topology.Command, aft
 	}
 
 	needs := above.Needs
-	for needs < release.Level && release.Fits(cmd, needs) != nil { // the error names only the first missing feature; others may need a higher level
+	// Find the lowest feature level that supports the whole command. AboveLevelError reports only the first unsupported
+	// feature.
+	for needs < release.Level && release.Fits(cmd, needs) != nil {
 		needs++
 	}
 
@@ -93,16 +97,16 @@ func (n *Node) ensureFeatureLevel(ctx context.Context, cmd topology.Command, aft
 	return n.raiseFeatureLevel(ctx, all)
 }
 
-// UsableLevel returns the highest feature level that a command may use: the mesh's current level or, on the leader, the
-// level that all servers support. Like CheckLevel, it gives gossip time to report an upgrade.
+// UsableLevel returns the highest feature level that a command may use. On the leader, this is the level that all servers
+// support; the call may wait briefly to learn of a recent upgrade. On other servers, it is the mesh's current level.
 func (n *Node) UsableLevel(ctx context.Context) uint {
 	level, _ := n.awaitFeatureLevel(ctx, n.machine.release.Level, time.Now().Add(levelGossipDelay), levelGossipTimeout)
 	return level
 }
 
-// awaitFeatureLevel waits until the usable feature level is at least needs, and returns that level. It returns a lower level once
-// limit has passed, or once Tend has made a record of the servers' levels that is newer than the time after. If this server
-// is not the leader, it returns the mesh's current level and an error.
+// awaitFeatureLevel waits until all servers support minLevel, and returns the highest feature level that they share. It
+// gives up and returns a lower level after the timeout, or as soon as a check made later than freshAfter still finds an
+// older server. If this server is not the leader, it returns the mesh's current level and an error.
 func (n *Node) awaitFeatureLevel(ctx context.Context, needs uint, after time.Time, limit time.Duration) (uint, error) {
 	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

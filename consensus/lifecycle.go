@@ -76,7 +76,7 @@ func newCallTracker() *callTracker {
 	return c
 }
 
-// open starts admitting calls. It returns false after an earlier open or close.
+// open starts admitting calls. It returns false if the tracker has already been started or stopped.
 func (c *callTracker) open() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,8 +87,7 @@ func (c *callTracker) open() bool {
 	return true
 }
 
-// close stops admitting calls. It reports whether neither open nor close was called
-// before.
+// close stops admitting calls. It returns true if the tracker was still unused, that is, never started or stopped.
 func (c *callTracker) close() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

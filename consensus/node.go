@@ -1,9 +1,9 @@
 // Package consensus replicates the desired state of the mesh to every voter. It runs the pure state machine of package
 // topology on a Raft log.
 //
-// A Node is one Raft server. It is a voter, a non-voter, or not yet in any configuration; other hosts run no Node at
-// all. State reads the local state at no cost, and Settle makes such reads linearizable. Apply changes the state, and
-// works only on the leader. Tend, also on the leader, maintains the right number of voters.
+// A Node is one Raft server: a voter, a non-voter, or a server that is waiting to be added. Other hosts run no Node. To read
+// the local state, call Node.State. For a linearizable read, call Node.Settle first. On the leader, Node.Apply commits
+// changes, and Node.Tend maintains the right number of voters.
 package consensus
 
 import (
@@ -90,9 +90,8 @@ func (n *Node) ServerID() string { return n.id }
 
 func (n *Node) addr() string { return *n.advertiseAddr.Load() }
 
-// SetAddr changes the host:port at which other servers reach this one. Tend, on the
-// leader, updates the configuration. Connections are closed, because those from the old
-// address may hang.
+// SetAddr changes the host:port at which other servers reach this one. The leader updates the Raft configuration later, when
+// it reconciles the voters. Existing connections are closed, because those from the old address may hang.
 func (n *Node) SetAddr(addr string) {
 	n.advertiseAddr.Store(&addr)
 	if l := n.transport.Load(); l != nil {
@@ -101,15 +100,16 @@ func (n *Node) SetAddr(addr string) {
 	n.changes.notifyAll()
 }
 
-// Bootstrap founds a mesh with this server as its only voter. It fails on a host that was ever part of a mesh, even if
-// the host has lost its log since. It may be called before or during Run.
+// Bootstrap creates a mesh with this server as its only voter. It fails on a host that was ever part of a mesh, even if the
+// host has lost its log since. It may be called before or during Run.
 func (n *Node) Bootstrap() error {
 	marker, err := readMembershipMarker(n.cfg.Dir)
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 
-	// A marker with this server's own id but without a log means that an earlier bootstrap was interrupted.
+	// Refuse if the "was-member" file names another server id, because this host was then in a mesh with an earlier log. If
+	// it names the current id, a bootstrap may have been interrupted, and can be retried.
 	if marker != "" && marker != n.id {
 		return fmt.Errorf("bootstrap: %w", ErrBootstrapped)
 	}
@@ -172,9 +172,9 @@ func (n *Node) undoBootstrap() error {
 	return n.runUntilStoreFailure(func() error { return n.store.SetUint64(keyTerm, 0) })
 }
 
-// runUntilStoreFailure runs do, which may write to Raft's stable store while Raft is not running. failStopStore blocks the calling
-// goroutine when such a write fails. runUntilStoreFailure therefore runs do in a separate goroutine, and terminates that goroutine
-// after a failure.
+// runUntilStoreFailure lets the callback write to Raft's stable store while Raft is not running. After a failed write, the
+// store blocks its caller instead of returning an error, because Raft would panic on that error. The callback therefore runs
+// in its own goroutine. If a write fails, that goroutine is terminated and the failure is returned.
 func (n *Node) runUntilStoreFailure(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -269,7 +269,9 @@ func (n *Node) teardown(r *raft.Raft, l *trackingTransport, wg *sync.WaitGroup) 
 	}
 
 	done := make(chan error, 1)
-	go func() { // with a hung disk, this ends and unlocks the log only when the disk answers
+	// Close the log in the background. If the disk hangs, this goroutine blocks, and the log file stays locked until the
+	// disk responds.
+	go func() {
 		err := future.Error()
 		wg.Wait()
 		n.calls.waitUntilIdle(drainTimeout)

@@ -18,9 +18,9 @@ func (n *Node) Slowed() {
 // then does not start an election just because it processes heartbeats late. As a candidate, it waits long enough for its
 // votes.
 //
-// The current or most recent leader does not scale its follower timeout, for two reasons. First, Raft derives the heartbeat
-// interval from that timeout, and slower heartbeats would outlast the leader's lease, which is fixed. Second, a leader that
-// steps down because it was slow is then the first to campaign. If it wins again, the hosts keep their connections to it.
+// The current or most recent leader keeps its normal HeartbeatTimeout. Raft derives the heartbeat interval from it, and
+// slower heartbeats would let the fixed leader lease expire. The shorter timeout also lets a deposed leader campaign first.
+// If it wins again, the hosts keep their connections to it.
 type timeoutScaler struct {
 	mu      sync.Mutex
 	ledLast bool

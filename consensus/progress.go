@@ -108,8 +108,8 @@ func (f *followerProgress) recordContact() {
 	f.lastAnswer = now
 }
 
-// statusOf returns the replication status of one server. last is the index of the leader's last entry, and conf the
-// index of the current configuration.
+// statusOf returns the replication status of one server. It takes the log indexes of the leader's last entry and of the
+// current Raft configuration.
 func (p *followerTracker) statusOf(id string, last, conf uint64) replicationStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()

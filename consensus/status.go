@@ -34,9 +34,9 @@ type Peer struct {
 	Healthy bool // the server is responsive; a follower knows this only of itself and the leader
 }
 
-// removedSilence is how long a server that is absent from the Raft configuration must hear from no leader before it
-// considers itself removed. Absence alone proves nothing: a new server that is catching up replays configurations from
-// before it was added.
+// removedSilence is how long a server waits before it concludes that it was removed. It must be missing from the Raft
+// configuration, and have had no contact with a leader for this long. The configuration alone is not enough, because a new
+// server replays old configurations while it catches up.
 const removedSilence = 3 * time.Second
 
 // Status returns this server's local view of the quorum.
@@ -51,7 +51,7 @@ func (n *Node) Status() Status {
 	st.Leader, st.LeaderID, st.LeaderAddr = r.State() == raft.Leader, string(id), string(addr)
 	st.Term, st.LogEnd = r.CurrentTerm(), r.LastIndex()
 	if st.Leader {
-		st.LastContact, st.LeaderAddr = 0, n.addr() // Raft would report this server's address at startup, which may have changed
+		st.LastContact, st.LeaderAddr = 0, n.addr() // Use the current address. Raft knows only the address that this server started with.
 	} else if last := r.LastContact(); !last.IsZero() {
 		st.LastContact = time.Since(last)
 	}
@@ -133,8 +133,8 @@ func (n *Node) handleRoleChange(r *raft.Raft) {
 	n.changes.notifyAll()
 }
 
-// Vacant returns when this server last heard from another leader, or zero if it never has. As far as it knows, no other
-// server has led since then.
+// Vacant returns the time of this server's last contact with another leader, or zero if there was none. As far as it knows,
+// no other server has led since then.
 func (n *Node) Vacant() time.Time {
 	if r := n.raft.Load(); r != nil {
 		return r.LastContact()

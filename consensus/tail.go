@@ -16,8 +16,8 @@ type Tail struct {
 	Sum   []byte `json:"sum"`
 }
 
-// Tail identifies the last command in this server's log. If the log holds no command, it has only the index at which
-// the snapshot ends.
+// Tail returns the index and checksum of the last command in this server's log. If all commands have been compacted into a
+// snapshot, it returns the last compacted index and no checksum.
 func (n *Node) Tail() Tail {
 	_, end, _ := n.LogEnd()
 	for i := end; i > 0; i-- {
@@ -32,8 +32,8 @@ func (n *Node) Tail() Tail {
 	return Tail{}
 }
 
-// Lacks reports whether another server's log has diverged from this one: its last command, t, was never in this log. It
-// returns false if this log has compacted that index, because Raft then replaces the other log with a snapshot.
+// Lacks reports whether another server's log has diverged from this one, that is, whether its last command was never in this
+// log. It returns false if this log has compacted that index, because Raft then replaces the other log with a snapshot.
 func (n *Node) Lacks(t Tail) bool {
 	var l raft.Log
 	if _, end, err := n.LogEnd(); err == nil && t.Index > end {

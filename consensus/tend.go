@@ -21,7 +21,7 @@ type voterReconcileState struct {
 	mu       sync.Mutex // serializes the calls of Tend
 	term     uint64
 	conf     uint64               // index of the configuration in the latest snapshot
-	unlisted map[string]time.Time // by server id: since when the server has been missing from Tend's candidates
+	unlisted map[string]time.Time // by server id: when the server was first seen to belong to no enrolled host
 	step     Step                 // the planned step whose delay (Step.Hold) has yet to pass
 	since    time.Time            // when the delayed step was first planned
 }
@@ -30,9 +30,9 @@ func newTendState() *voterReconcileState {
 	return &voterReconcileState{unlisted: map[string]time.Time{}}
 }
 
-// Tend takes at most one step towards the right number of healthy voters. Call it on the leader about once a second,
-// and again at once after a plan that is Done. On other servers it returns *NotLeaderError. The plan also names hosts
-// that should start a server; once they have, the caller lists them with their server ids.
+// Tend makes at most one change towards the right number of healthy voters. Call it on the leader about once a second, and
+// again at once if the result has Done set. On other servers it returns *NotLeaderError. The result also names hosts that
+// should start a Raft server. Once a host has done so, pass its server id as Candidate.ID in later calls.
 //
 // candidates must name every host that is enrolled in the committed state; see Candidate.
 func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, error) {
@@ -52,7 +52,7 @@ func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, err
 	}
 	plan := planVoters(input)
 	if len(candidates) == 0 {
-		return plan, nil // no hosts are enrolled yet, so the servers' feature levels are unknown
+		return plan, nil // no host is enrolled yet, so there is nothing to base a change on
 	}
 	if stable := n.levels.record(r.CurrentTerm(), plan.Level, input.now); stable && plan.Level > input.level {
 		return plan, n.raiseFeatureLevel(ctx, plan.Level)

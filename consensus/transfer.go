@@ -13,9 +13,9 @@ func (n *Node) Transfer(ctx context.Context) error {
 	return n.transferLeadershipTo(ctx, "")
 }
 
-// transferLeadershipTo hands leadership to the server id, or to any voter if id is empty. Raft refuses writes during a transfer,
-// and cannot cancel a transfer to a server that hangs. So the transfer begins only after the successor has acknowledged
-// a new entry.
+// transferLeadershipTo hands leadership to the given server, or to any voter if id is empty. Raft refuses writes during a
+// transfer, and cannot cancel a transfer to a server that hangs. So the transfer begins only after the successor has
+// acknowledged a new entry.
 func (n *Node) transferLeadershipTo(ctx context.Context, id string) error {
 	successor, err := n.awaitSuccessor(ctx, raft.ServerID(id))
 	if err != nil {
@@ -36,8 +36,8 @@ func (n *Node) transferLeadershipTo(ctx context.Context, id string) error {
 	return fmt.Errorf("transfer leadership: %w", err)
 }
 
-// awaitSuccessor commits a barrier and waits until the voter id has acknowledged it, or any other voter if id is empty.
-// It returns that voter.
+// awaitSuccessor returns a voter that is ready to take over leadership. It commits a barrier and waits for the given voter
+// to acknowledge it. If id is empty, any other voter will do.
 func (n *Node) awaitSuccessor(ctx context.Context, id raft.ServerID) (raft.Server, error) {
 	if err := n.Barrier(ctx); err != nil {
 		return raft.Server{}, err

@@ -186,8 +186,9 @@ func (l *trackingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddre
 	return l.preVote.RequestPreVote(id, l.route(id, to), req, resp)
 }
 
-// TimeoutNow tells a follower to start an election, to hand leadership over. Raft refuses writes until it returns, so
-// it waits only about as long as an election takes. The underlying call ends with its connection.
+// TimeoutNow hands leadership to a follower by asking it to start an election. Raft refuses writes during this call, so the
+// call gives up after about one election timeout. An unanswered RPC continues in the background until its connection is
+// closed.
 func (l *trackingTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	done := make(chan error, 1)
 	var answer raft.TimeoutNowResponse
@@ -233,8 +234,8 @@ type idCheckingStreams struct {
 	closed bool
 }
 
-// trackedConn is an open connection between servers. Raft gives each call a fixed deadline, whatever its size. The stream
-// extends that deadline by the time that a slow link needs for the bytes written.
+// trackedConn is an open connection between servers. Raft gives each RPC the same timeout, whatever its size. To allow for
+// slow links, each write extends the deadline in proportion to its size.
 type trackedConn struct {
 	net.Conn
 	owner    *idCheckingStreams

@@ -31,8 +31,8 @@ type Candidate struct {
 	// Drained means that the host is drained or cordoned. Its server keeps its vote, but does not lead if another
 	// server can.
 	Drained bool
-	// Unreachable is the time since which this host and the others cannot reach each other's mesh ports, or zero. Such
-	// a host gets no server, and its vote moves to another host if possible.
+	// Unreachable is when this host and the others lost the ability to connect to each other; zero if they can connect. An
+	// unreachable host is not added to Raft. If it is already a voter, another host replaces it if possible.
 	Unreachable time.Time
 	// Level is the highest feature level that the host's agent supports; see topology.Level. A host below the mesh's level
 	// could not read the log, so it gets no Raft server.
@@ -65,16 +65,16 @@ type Step struct {
 	Hold    time.Duration // execute the step only after it has been planned for this long
 }
 
-// VoterPlan is the result of the voter policy: at most one step of the configuration, and
-// which hosts should start or stop a server.
+// VoterPlan says what to do next to reach the right set of voters. It holds at most one Raft membership change, and the
+// hosts that should start or stop their Raft server.
 type VoterPlan struct {
 	Target int // desired number of voters for a mesh of this size
 	Voters int // voters now, dead ones included
 	Step   Step
-	Done   bool     // whether Tend executed Step
+	Done   bool     // true if the membership change has been carried out
 	Start  []string // hosts that should start a server, to be added later
 	Stop   []string // hosts that should stop their Raft server, which is neither a member nor needed
-	Level  uint     // highest level that all servers understand
+	Level  uint     // highest feature level (log format version) that every server supports
 }
 
 // server is a member of the Raft configuration.
@@ -137,9 +137,9 @@ func (m member) unreachableFor(now time.Time, d time.Duration) bool {
 	return m.isUnreachable() && now.Sub(m.candidate.Unreachable) >= d
 }
 
-// isLost reports whether the server needs a replacement. A server whose host is leaving is lost at once. Otherwise the host
-// must have been unenrolled, unreachable or dead for the stability period. Dead means both down in gossip and silent to the
-// leader. The leader itself never counts as dead, because a sole voter cannot hand over until another server has a vote.
+// isLost reports whether the server needs a replacement. That is true at once if its host is leaving. It is also true once
+// the host has been unenrolled, cut off from other hosts, or dead for the given duration. Dead means both down in gossip and
+// silent to the leader. The leader never considers itself dead.
 func (m member) isLost(now time.Time, stability time.Duration) bool {
 	if m.candidate == nil {
 		return m.unlisted >= stability
@@ -191,7 +191,9 @@ func newVoterPolicy(input policyInput) voterPolicy {
 
 	policy.target = topology.TargetVoters(len(hosts))
 	if len(hosts) == 2 && input.level >= topology.RetentionLevel {
-		policy.spare = 1 // the second host follows the log, so that it can recover the mesh
+		// A two-host mesh has one voter. Run a non-voter on the other host, so that a copy of the log survives the loss of
+		// the voter.
+		policy.spare = 1
 	}
 
 	for _, s := range input.servers {
@@ -382,8 +384,9 @@ func (policy *voterPolicy) planDemotion() Step {
 	return Step{}
 }
 
-// demoteDelay returns how long a lost voter keeps its vote. A voter that answers the leader but is unreachable for
-// other hosts keeps it for a while, because the quorum may need it if another voter has just died.
+// demoteDelay returns how long to wait before demoting a voter that is being replaced. Normally there is no delay. The
+// exception is a voter that is cut off from other hosts but still answers the leader. The quorum may need its vote if
+// another voter has just died.
 func (policy *voterPolicy) demoteDelay(m member) time.Duration {
 	if m.isUnreachable() && m.isResponsive() && !m.isLeaving() {
 		return policy.stability
@@ -391,8 +394,9 @@ func (policy *voterPolicy) demoteDelay(m member) time.Duration {
 	return 0
 }
 
-// canDemote reports whether enough responsive voters remain if m loses its vote. They must form a quorum of the new
-// configuration. They must also be as many as the old quorum, or as the desired number of voters if that is smaller.
+// canDemote reports whether enough responsive voters would remain after demoting the member. They must satisfy the quorum
+// size both before and after the change. To let the mesh shrink, the old quorum size is capped at the desired number of
+// voters.
 func (policy *voterPolicy) canDemote(m member) bool {
 	left := policy.healthy - oneIfResponsive(m)
 	return left >= min(quorum(policy.voters), policy.target) && left >= quorum(policy.voters-1)
@@ -462,8 +466,9 @@ func (policy *voterPolicy) planRemoveNonVoter() Step {
 	return Step{}
 }
 
-// requiredHostUptime returns how long a host must have been alive before it gets a server. It is zero while the mesh has too few
-// voters. Otherwise it is the stability period, because the new server would replace a voter that may still return.
+// requiredHostUptime returns how long a host must have been alive before it is added to Raft. There is no wait while the
+// mesh has too few voters. Otherwise the wait is Config.Stability, because the host would replace a voter that may still
+// return.
 func (policy *voterPolicy) requiredHostUptime() time.Duration {
 	if policy.voters-policy.leaving < policy.target+policy.spare {
 		return 0
@@ -508,8 +513,7 @@ func (policy *voterPolicy) rankIdleServer(c Candidate) int {
 	return 0
 }
 
-// hostsToStartAndStop returns the hosts that should start a server, and those whose server is not
-// needed.
+// hostsToStartAndStop returns the hosts that should start a Raft server, and those whose Raft server is not needed.
 func (policy *voterPolicy) hostsToStartAndStop() (start, stop []string) {
 	want := policy.missingServers()
 	var idle []Candidate // hosts that run a Raft server which is not in the configuration

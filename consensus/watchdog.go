@@ -19,8 +19,9 @@ const watchdogTick = time.Second
 // too.
 const slowWrite = 2 * time.Second
 
-// Working tells the node about work that may block on this host's disk; call ended when the work is over. If the work
-// lasts more than a second, a leader commits a test entry, and stops with a fatal error if the disk hangs.
+// Working marks the start of an operation that may block on this host's disk. Call the returned function when it ends. If
+// the operation takes more than a second, a leader tests its disk by committing a no-op entry. It stops with a fatal error
+// if that hangs too.
 func (n *Node) Working() (ended func()) {
 	n.diskWork.add(1)
 	return func() { n.diskWork.add(-1) }
@@ -57,20 +58,20 @@ func (w *diskWorkTracker) tick() (waits bool) {
 	return waits
 }
 
-// commitWatchdog decides when a leader must commit a test entry (a "proof"), and when that has failed for too long. It
-// reads no clock; it counts the calls of tick.
+// commitWatchdog detects a leader that can no longer commit. It decides when the leader must commit a no-op entry as a
+// probe, and when probes have failed for too long. It reads no clock, and measures time in ticks.
 type commitWatchdog struct {
-	interval        int    // ticks between two test entries on an idle leader
-	limit           int    // ticks that a test entry may take to commit
+	interval        int    // ticks between two no-op commits on an idle leader
+	limit           int    // ticks that a no-op entry may take to commit
 	term            uint64 // the Raft term in which this server leads
-	ticksSinceProof int    // ticks since a test entry last committed; the next is due when this reaches interval
+	ticksSinceProof int    // ticks since a no-op entry last committed
 	proving         bool
-	refused         error // the error with which Raft refused to propose the last test entry, if it did
+	refused         error // the error with which Raft refused the last no-op entry; nil if it did not
 }
 
-// tick advances the watchdog by one tick in the given Raft term. If workPending is true, a test entry is due at once. If
-// slow is true, large data in flight or a lack of CPU time explains why nothing commits, so the tick does not count against
-// the limit. The result prove asks the caller to commit a test entry, and timedOut reports that the limit has passed.
+// tick advances the watchdog by one tick. It reports whether the leader should now commit a no-op entry to test its log, and
+// whether such a commit is overdue. diskStalled makes the test due at once. pauseTimeout keeps the tick from counting
+// towards the timeout; set it when a large transfer or a lack of CPU time explains the delay.
 func (w *commitWatchdog) tick(term uint64, workPending, slow bool) (prove, timedOut bool) {
 	if term != w.term {
 		*w = commitWatchdog{interval: w.interval, limit: w.limit, term: term}
@@ -86,8 +87,8 @@ func (w *commitWatchdog) tick(term uint64, workPending, slow bool) (prove, timed
 	return prove, w.ticksSinceProof >= w.interval+w.limit
 }
 
-// recordOutcome records the outcome of a test entry. A refusal does not count as success: Raft refuses all writes
-// during a leadership transfer, and a transfer that never ends would leave a useless leader in place.
+// recordOutcome records the result of the watchdog's no-op commit. Only success resets the timeout. The timeout keeps
+// running even while Raft refuses writes for a leadership transfer, so that a stuck transfer is detected too.
 func (w *commitWatchdog) recordOutcome(err error) {
 	w.proving, w.refused = false, nil
 	switch {
@@ -98,12 +99,12 @@ func (w *commitWatchdog) recordOutcome(err error) {
 	}
 }
 
-// runCommitWatchdog commits test entries while this server leads, and stops the node if they do not commit. A leader whose disk
-// hangs still sends heartbeats, so it would never be replaced. runCommitWatchdog also commits an entry when a follower lags,
+// runCommitWatchdog commits no-op entries while this server leads, and stops the node if they do not commit. A leader whose
+// disk hangs still sends heartbeats, so it would never be replaced. The watchdog also commits an entry when a follower lags,
 // because only a new entry makes Raft send the missing entries and the commit index at once.
 func (n *Node) runCommitWatchdog(ctx context.Context, l *trackingTransport) {
 	watchdog := commitWatchdog{interval: watchdogTicks(n.cfg.HeartbeatEvery), limit: watchdogTicks(n.cfg.StuckAfter)}
-	var proof chan error // receives the outcome of the test entry in flight; nil if there is none
+	var proof chan error // receives the result of the no-op commit in flight; nil if there is none
 	for {
 		role := n.Leadership()
 		var tick <-chan time.Time // nil on a follower, which need not wake up
@@ -141,7 +142,7 @@ func (n *Node) runCommitWatchdog(ctx context.Context, l *trackingTransport) {
 
 func watchdogTicks(d time.Duration) int { return max(1, int(d/watchdogTick)) }
 
-// stuckError returns the fatal error of a leader whose test entries do not commit.
+// stuckError returns the fatal error for a leader that has been unable to commit for too long.
 func (n *Node) stuckError(refused error, writing time.Duration) error {
 	if refused != nil {
 		return fmt.Errorf("lead: this server has refused its own writes for %v: %w", n.cfg.StuckAfter, refused)

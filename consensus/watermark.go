@@ -18,20 +18,20 @@ const (
 	readmitVoters = 3
 )
 
-// watermark records how far a server's log has reached. It is stored apart from the log,
-// to detect a log that was replaced by an older copy.
+// watermark records the highest Raft log index that this server is known to have reached. It is stored outside the log, to
+// detect a log file that was rolled back, for example by restoring a backup.
 //
-// Index is an entry that this server has applied. Such an entry is flushed and committed, so Raft never truncates it,
-// and neither lag nor a power cut can leave a log that ends below it. The index of the host's assignments would not do,
-// because the leader also sends assignments to a lagging voter.
+// Index is always that of an entry that this server has applied. Such an entry is committed and on the local disk, so Raft
+// never truncates it and a power cut cannot lose it. An index learned from the leader would not be safe to use, because the
+// local log may lag behind it.
 type watermark struct {
 	Server string `json:"server"`
 	Index  uint64 `json:"index"`
 	Voters int    `json:"voters"`
 }
 
-// loadWatermark returns the watermark of a server. Its Index is 0 if the file is missing,
-// damaged or of another server.
+// loadWatermark reads the file that records the highest log index that the server has reached. The result has index 0 if the
+// file is missing, is damaged or belongs to another server.
 func loadWatermark(path, server string, log *slog.Logger) (w watermark, err error) {
 	if path != "" {
 		err = durable.ReadOrSetAside(path, watermarkFormat, &w, log, "the Raft log is taken to be current")
@@ -42,8 +42,9 @@ func loadWatermark(path, server string, log *slog.Logger) (w watermark, err erro
 	return w, err
 }
 
-// check returns errDamaged if the log ends below the watermark, as an older copy of it would. With fewer than readmitVoters
-// voters it accepts any log: no quorum is left to supply a new one, so restoring a backup is the last resort.
+// check returns errDamaged if the log ends before the saved index, which means that it was rolled back. The check is skipped
+// with fewer than three voters. Discarding a log would then break the quorum, so a log restored from a backup must be
+// accepted.
 func (w watermark) check(store Store, snaps *snapshotStore) error {
 	if w.Voters < readmitVoters {
 		return nil
@@ -71,8 +72,8 @@ func (w watermark) save(path string) error {
 	return durable.Replace(path, b, fileMode)
 }
 
-// saveWatermarkLoop saves the watermark when the revision rises or the number of voters changes.
-// No commit waits for it, and an idle mesh writes nothing.
+// saveWatermarkLoop records the log's progress in a separate file, so that the next start can detect a rolled-back log. It
+// writes when the revision rises or the number of voters changes. No commit waits for it, and an idle mesh writes nothing.
 func (n *Node) saveWatermarkLoop(ctx context.Context) {
 	if n.cfg.Watermark == "" {
 		return

@@ -12,7 +12,7 @@ type Kind struct {
 // Area is the first part of the type: host, app, rollout, ….
 func (k Kind) Area() string { area, _, _ := strings.Cut(k.Type, "."); return area }
 
-// What is the last part of the type: started, exited, ….
+// What returns the part of the event type after the dot, such as "started" for "app.started".
 func (k Kind) What() string { _, what, _ := strings.Cut(k.Type, "."); return what }
 
 // matchesSubject reports whether a CloudEvents subject has the form of k.Subject, in which "*" stands for one name.

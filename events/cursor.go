@@ -10,10 +10,11 @@ import (
 const (
 	cursorFileName = "published"
 	cursorSlotSize = 16 // bytes of one slot: seq, checksum of seq, format
-	// cursorFormat is the format version of a slot. It is stored in bytes that the first release leaves 0 and does not read.
+	// cursorFormat is the format version written into each record of the cursor file. The oldest ganglion release treats
+	// these bytes as padding, so it can still read the file, and its own records have version 0.
 	cursorFormat = 1
-	// maxUnsavedVitals is how many published host.vitals events the cursor file may lag behind. Saving the cursor after each
-	// would nearly double an idle host's writes.
+	// maxUnsavedVitals is how many host.vitals events may be published before the cursor has to be saved. These events are
+	// periodic, and saving after each one would nearly double an idle host's disk writes.
 	maxUnsavedVitals = 60
 )
 
@@ -29,7 +30,7 @@ type publishCursor struct {
 	writeFailing bool // the last write failed, and the publisher has logged it
 }
 
-// openPublishCursor reads the cursor from the ring's directory. A missing file gives seq 0.
+// openPublishCursor reads the cursor from the directory of the host's event log. A missing file gives seq 0.
 func openPublishCursor(dir string) *publishCursor {
 	seq := readPublishCursor(dir)
 	return &publishCursor{path: filepath.Join(dir, cursorFileName), seq: seq, savedSeq: seq}

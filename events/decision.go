@@ -8,9 +8,9 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// DecisionID returns the ID of the event for the nth decision of a command in the Raft log. It depends only on its
-// arguments, so every leader that emits the event gives it the same ID. atMS is when the command was proposed, in Unix
-// milliseconds, and index is the command's log index.
+// DecisionID returns a deterministic ID for an event that comes from a Raft command. If a new leader publishes the event
+// again, it gets the same ID. The arguments are the command's proposal time in Unix milliseconds, the mesh, the mesh's
+// restore counter, the command's log index, and the event's position among those of the command.
 func DecisionID(atMS int64, mesh string, era, index uint64, nth int) string {
 	sum := fnv.New32a()
 	sum.Write([]byte(mesh)) // never fails
@@ -24,9 +24,9 @@ func DecisionID(atMS int64, mesh string, era, index uint64, nth int) string {
 	return id.String()
 }
 
-// ActID returns the ID that the event of a reflex's action will have, so that other events
-// can name it as their cause before the action ends. host is the identity of the acting
-// host, and act the action's number there.
+// ActID predicts the ID of the event that will report an automatic action. Other events can then cite it as their cause
+// while the action is still running. The arguments are the action's start time, the identity of the host, and the action's
+// sequence number on that host.
 func ActID(began time.Time, host string, act uint64) string {
 	return DecisionID(began.UnixMilli(), host, 0, act, 0)
 }

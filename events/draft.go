@@ -16,7 +16,7 @@ type Payload interface {
 
 // Draft is an event before the recorder has given it an id, a time and a seq.
 type Draft struct {
-	Type     string // e.g. "app.started"; if empty, the type is taken from Data
+	Type     string // e.g. "app.started"; defaults to the result of the payload's EventType method
 	Subject  string // e.g. "app/web/2"; see HostSubject and its siblings
 	CauseID  string // ID of the event that led to this one; empty for a root
 	Revision uint64 // revision of the topology the caller acted on
@@ -43,8 +43,8 @@ func (d Draft) Along(chain string) Draft {
 	return d
 }
 
-// maxChain bounds the rules of a chain. Reflexes stop reacting after two earlier actions,
-// so real chains have at most three rules.
+// maxChain limits how many rules an event may list as having triggered one another. It is only a generous bound for
+// validation: the rule engine cuts off such cascades at three rules.
 const maxChain = 8
 
 // CheckChain validates a chain of rules: a comma-separated list of RULE or APP/RULE.
@@ -88,8 +88,8 @@ func ReflexSubject(rule, host string) string { return "reflex/" + rule + "/" + h
 // LeaderSubject is the subject of leader.* events.
 func LeaderSubject(host string) string { return "leader/" + host }
 
-// IntentSubject is the subject of intent.* events.
-// The host block "*" is called all, because NATS reads a star as a wildcard.
+// IntentSubject returns the subject of the intent.* events about a declaration. The name "*", which declares settings for
+// every host, is written as "all", because NATS treats a star as a wildcard.
 func IntentSubject(name string) string {
 	if name == "*" {
 		name = "all"

@@ -28,8 +28,10 @@ const (
 // leaders emit the same decision, both records have the same ID. Source and Seq together
 // are unique and show gaps.
 type Event struct {
-	SpecVersion     string    `json:"specversion"`
-	ID              string    `json:"id"`      // ULID; a host's IDs sort like their Seq, and IDs from DecisionID sort in the order of the decisions
+	SpecVersion string `json:"specversion"`
+	// ID is a ULID. A host's own events sort by ID as they do by Seq. Events that come from the Raft log sort in the order
+	// in which they were decided.
+	ID              string    `json:"id"`
 	Source          string    `json:"source"`  // /hosts/<host>: the host that recorded it
 	Type            string    `json:"type"`    // dev.ganglion.<area>.<what>
 	Subject         string    `json:"subject"` // <area>/<name>…, e.g. app/web/2

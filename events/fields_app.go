@@ -51,7 +51,7 @@ type AppExited struct {
 type AppRestarted struct {
 	Pid     int    `json:"pid"`      // new process id
 	AfterUS int64  `json:"after_us"` // time from detecting the exit until the new process executes
-	By      string `json:"by"`       // what restarted it: agent, pid1 or keeper
+	By      string `json:"by"`       // what restarted it: agent, pid1 or keeper (the process that guards a singleton)
 	Start   int    `json:"start"`    // number of this start within the placement, from 1
 }
 
@@ -84,29 +84,30 @@ type AppNeedsHuman struct {
 	RunEnded bool   `json:"run_ended,omitempty"` // true if the leader, and not the host of the copy, reports the end of a job's run
 }
 
-// AppAfterTimeout: the copy starts although apps in its after list have not become ready.
+// AppAfterTimeout: the copy has stopped waiting for its dependencies (the "after" setting), and starts although they are not
+// ready.
 type AppAfterTimeout struct {
 	Apps     []string `json:"apps"`      // the apps that are not ready
 	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
 }
 
-// AppSelected: the copy has passed a port's select check, and now gets that port's traffic.
+// AppSelected: the copy now gets a port's traffic, because it has passed the check for that role, such as "is the primary".
 type AppSelected struct {
 	Port string `json:"port"` // the name of the port
 }
 
-// AppDeselected: the copy has failed a port's select check; it keeps running, but no longer gets that port's traffic.
+// AppDeselected: the copy no longer gets a port's traffic, because it has failed the check for that role. It keeps running.
 type AppDeselected struct {
 	Port  string `json:"port"`  // the name of the port
 	Error string `json:"error"` // the result of the check
 }
 
-// AppFilesKept: an update of a volume's source left some files as they are: the app had changed them too, or the source
-// dropped them and they may be data.
+// AppFilesKept: a volume was updated from a new version of its source files, but some files were left untouched. Either the
+// app had modified them, or the new source lacks them and they may be the app's data.
 type AppFilesKept struct {
 	Volume string   `json:"volume"`         // name of the volume
-	Files  []string `json:"files"`          // paths in the volume of the first few kept files
-	More   int      `json:"more,omitempty"` // number of kept files that are not listed
+	Files  []string `json:"files"`          // the first few untouched files, as paths within the volume
+	More   int      `json:"more,omitempty"` // number of further untouched files
 }
 
 // AppReloaded: the running copy has got new values of its secrets, or new files, without a restart.
@@ -126,7 +127,7 @@ type AppDataRemoved struct {
 type AppFilesCopied struct {
 	Path      string `json:"path"`      // the volume and the path in it, at most 1 KiB
 	Direction string `json:"direction"` // "into" or "out of"
-	By        string `json:"by"`        // who copies them
+	By        string `json:"by"`        // the user who copies the files
 }
 
 // AppExec: a user runs a command in the copy's environment.

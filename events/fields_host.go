@@ -8,7 +8,7 @@ type HostJoined struct {
 
 // HostSuspect: the host may have failed; nothing has been moved yet.
 type HostSuspect struct {
-	Reason string `json:"reason"` // the evidence
+	Reason string `json:"reason"` // why the host is suspected to have failed
 }
 
 // HostFailed: the host counts as lost.
@@ -48,7 +48,7 @@ type HostRemoved struct {
 	By       string   `json:"by,omitempty"` // who removed it
 	ID       string   `json:"id"`           // the host's identity, which is refused from now on
 	Proved   []string `json:"proved"`       // parts verified to be gone: copies, files, peer (its Raft server), identity
-	Unproved []string `json:"unproved"`     // parts not verified, because the host did not answer or could not do it
+	Unproved []string `json:"unproved"`     // cleanup steps not verified, because the host was unreachable or the step failed
 }
 
 // HostVitals: a periodic summary of the host's resource usage; ratios are 0–1.
@@ -67,13 +67,13 @@ type HostBooted struct {
 	SilentMS int64  `json:"silent_ms"`        // time since the last event that the host has on disk
 }
 
-// HostConfigured: the host has applied its changed host blocks.
+// HostConfigured: the host's agent has applied new settings from the mesh's host declarations.
 type HostConfigured struct{}
 
 // HostMaintenance: the reboot or upgrade of the host has entered a phase.
 type HostMaintenance struct {
 	Step  string `json:"step"`         // reboot or upgrade
-	Phase string `json:"phase"`        // moving, stopping, ordered, returning, finished or cancelled
+	Phase string `json:"phase"`        // moving, stopping, ordered (told to reboot or upgrade), returning, finished or cancelled
 	By    string `json:"by,omitempty"` // who asked for it
 }
 
@@ -104,7 +104,7 @@ type HostDiskBlocked struct {
 	FreeBytes int64  `json:"free_bytes"` // free space
 }
 
-// HostDiskRecovered: the disk takes writes again.
+// HostDiskRecovered: the host's data disk is writable again.
 type HostDiskRecovered struct {
 	AfterMS int64 `json:"after_ms"` // how long the disk was blocked
 }

@@ -5,14 +5,14 @@ import "encoding/json"
 // RolloutStarted: the rollout of a new version has begun.
 type RolloutStarted struct {
 	Version  string `json:"version"`            // new version
-	Previous string `json:"previous,omitempty"` // version that runs now
+	Previous string `json:"previous,omitempty"` // version that the rollout replaces
 	Copies   int    `json:"copies"`             // copies to change
 }
 
 // RolloutProgressed: one more step of a rollout is done.
 type RolloutProgressed struct {
 	Version string `json:"version"`         // new version
-	Phase   string `json:"phase,omitempty"` // canary, rolling, beside, smoke, serving or removing
+	Phase   string `json:"phase,omitempty"` // canary, rolling or smoke; for blue-green also beside (new set starts), serving, removing
 	Updated int    `json:"updated"`         // copies that run the new version
 	Ready   int    `json:"ready"`           // updated copies that pass their checks
 	Want    int    `json:"want"`            // copies wanted in all
@@ -33,14 +33,14 @@ type RolloutFailed struct {
 // RolloutRolledback: the app is back on its earlier version.
 type RolloutRolledback struct {
 	Version string `json:"version"` // version that was given up
-	To      string `json:"to"`      // version that runs again
+	To      string `json:"to"`      // earlier version that the app has returned to
 	Reason  string `json:"reason"`  // why the version was rolled back
 }
 
 // RolloutHeld: the rollout is paused until a person acts.
 type RolloutHeld struct {
 	Version string `json:"version"` // version that is being rolled out
-	Reason  string `json:"reason"`  // why, and what would release it
+	Reason  string `json:"reason"`  // why the rollout is paused, and how to resume it
 }
 
 // ReflexFired: a rule's condition held and its action was taken.
@@ -48,7 +48,7 @@ type ReflexFired struct {
 	Rule            string                     `json:"rule"`               // name of the rule
 	App             string                     `json:"app,omitempty"`      // app that the rule is in
 	Target          string                     `json:"target,omitempty"`   // target of the rule, e.g. copy:web/2
-	Act             uint64                     `json:"act,omitempty"`      // number of the action on this host; never reused
+	Act             uint64                     `json:"act,omitempty"`      // sequence number of this action among the host's automatic actions; never reused
 	Facts           map[string]json.RawMessage `json:"facts"`              // values the rule saw
 	Action          string                     `json:"action"`             // the action taken, e.g. restart("cache")
 	Emits           []ReflexEmit               `json:"emits,omitempty"`    // the rule's emit actions
@@ -57,7 +57,7 @@ type ReflexFired struct {
 	SensedToActedUS int64                      `json:"sensed_to_acted_us"` // time from sensing the condition to taking the action
 }
 
-// ReflexEmit describes one emit action.
+// ReflexEmit is a named signal that a rule has raised by calling emit().
 type ReflexEmit struct {
 	Name     string `json:"name"`               // name given in the emit action
 	Severity string `json:"severity,omitempty"` // severity given in the emit action
@@ -82,7 +82,7 @@ type ReflexSuppressed struct {
 	Target     string                     `json:"target,omitempty"`      // target of the rule
 	Facts      map[string]json.RawMessage `json:"facts"`                 // values the rule saw
 	Action     string                     `json:"action"`                // the action that was not taken
-	Reason     string                     `json:"reason"`                // the safeguard and its numbers, or another obstacle
+	Reason     string                     `json:"reason"`                // what blocked the action, such as a rate limit with its current count
 	NeedsHuman bool                       `json:"needs_human,omitempty"` // a person has to intervene
 }
 
@@ -94,17 +94,18 @@ type ReflexCleared struct {
 	HeldMS int64  `json:"held_ms"`          // how long the condition had been true
 }
 
-// ReflexStaged: a new or changed reflex with mesh-wide actions has entered the next stage of its gradual rollout.
+// ReflexStaged: the gradual rollout of a new or changed rule has entered its next stage. Only rules whose actions affect
+// other hosts are rolled out gradually.
 type ReflexStaged struct {
 	Rule  string   `json:"rule"`            // name of the rule
 	App   string   `json:"app,omitempty"`   // app that the rule is in
-	Stage string   `json:"stage"`           // none (choosing another first host), host, part, all (final observation) or done
-	Hosts []string `json:"hosts,omitempty"` // hosts on which the rule is in force, in stages host and part
+	Stage string   `json:"stage"`           // where the rule is enabled: none, host (one), part (some), all (still watched) or done
+	Hosts []string `json:"hosts,omitempty"` // hosts on which the new rule is enabled, while it is not yet enabled on all
 	Zone  string   `json:"zone,omitempty"`  // zone of the hosts on which the rule is in force
 }
 
-// ReflexReverted: the gradual rollout of a reflex was reverted; the new version is in force nowhere until it is declared
-// again.
+// ReflexReverted: a new or changed rule caused problems during its gradual rollout. It is disabled on all hosts until it is
+// applied again.
 type ReflexReverted struct {
 	Rule   string `json:"rule"`             // name of the rule
 	App    string `json:"app,omitempty"`    // app that the rule is in
@@ -126,38 +127,38 @@ type LeaderLost struct {
 
 // IntentApplied: a declaration was added or changed, or an operation such as a restart was requested for an app.
 type IntentApplied struct {
-	Kind   string   `json:"kind"`             // kind of declaration, such as app, reflex, sense or backup_target
+	Kind   string   `json:"kind"`             // block type of the declaration, such as "app", "reflex", "sense" or "backup_target"
 	Op     string   `json:"op"`               // add or change; for an app also stop, start, restart, rollback or move
 	Fields []string `json:"fields,omitempty"` // paths that changed
 	Copy   *int     `json:"copy,omitempty"`   // number of the copy, if the operation is for a single copy
 	By     string   `json:"by,omitempty"`     // who asked for it
-	Reason string   `json:"reason,omitempty"` // what a live program did, and why
+	Reason string   `json:"reason,omitempty"` // what was changed and why, if a live program (a user's controller) did it
 }
 
 // IntentRemoved: a declaration was removed.
 type IntentRemoved struct {
 	Kind   string `json:"kind"`             // kind of declaration, such as app or reflex
 	By     string `json:"by,omitempty"`     // who removed it
-	Reason string `json:"reason,omitempty"` // what a live program did, and why
+	Reason string `json:"reason,omitempty"` // why it was removed, if a live program (a user's controller) did it
 }
 
 // MeshChanged: a mesh-wide setting has changed.
 type MeshChanged struct {
-	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port, link_mtu, image (a name and its digest), gossip_key, authority (a digest of the root of the mesh's authority), tokens, live (a live program, and whether it was applied, paused, resumed or deleted), secret (its name and current version), signatures (whether packages must be signed), or keys (whose signatures count)
-	From    string `json:"from,omitempty"` // old value, as users write it; for keys, the name and key that is no longer trusted; for tokens, a token before it was used or revoked
-	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted; for gossip_key, the phase that begins and the number of its key; for tokens, a token that was made or used
+	Setting string `json:"setting"`        // what has changed. Settings of "ganglion mesh set" appear under their own names: rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu. The other values are image (the digest behind an image name), gossip_key, authority (the root certificate of the mesh's CA, as a digest), tokens, live (a live program was applied, paused, resumed or deleted), secret (a secret's current version), signatures (whether packages must be signed) and keys (the trusted signing keys)
+	From    string `json:"from,omitempty"` // old value; for keys, the removed key and its name; for tokens, the token's old state
+	To      string `json:"to,omitempty"`   // new value, such as an added key, a token's new state or a key rotation's new phase
 	By      string `json:"by,omitempty"`   // who changed it
 }
 
 // MeshMissed: the events of some of the leader's decisions were lost.
 type MeshMissed struct {
-	Decisions uint64 `json:"decisions"` // number of lost events
+	Decisions uint64 `json:"decisions"` // how many of the leader's decisions have no event
 }
 
 // MeshCertificateIssued: a route's DNS name has a new certificate.
 type MeshCertificateIssued struct {
 	Name   string `json:"name"`   // DNS name
-	Issuer string `json:"issuer"` // URL of the ACME CA, "mesh" and a digest, or "secret" with its name and version
+	Issuer string `json:"issuer"` // the ACME CA's URL; or "mesh" with the CA's digest; or "secret" with name and version
 	Until  string `json:"until"`  // when the certificate expires, in RFC 3339
 }
 
@@ -171,7 +172,7 @@ type MeshCertificateFailed struct {
 // FreezeFrozen: the host has stopped all automatic action.
 type FreezeFrozen struct {
 	Epoch uint64   `json:"epoch"`          // freeze epoch
-	Hard  bool     `json:"hard"`           // restarts in place are stopped too
+	Hard  bool     `json:"hard"`           // true if even crashed copies are not restarted
 	Apps  []string `json:"apps,omitempty"` // the frozen apps; empty means all
 	By    string   `json:"by,omitempty"`   // the host that took the request
 	User  string   `json:"user,omitempty"` // who froze it

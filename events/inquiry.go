@@ -11,13 +11,14 @@ import (
 // causes that are still missing. It is not safe for concurrent use.
 type Inquiry struct {
 	subjects     []string            // the subjects to explain; one that ends in "/" is a prefix
-	latest       map[[2]string]Event // the latest event by subject and aspect (see eventAspect)
+	latest       map[[2]string]Event // the latest event for each pair of subject and event category
 	foundByID    map[string]Event    // events that were requested by id and have been found
 	requestedIDs map[string]bool     // ids of the events to look for, added by the Ask and Lacks methods
-	hostSubjects map[string]bool     // subjects of the copies' hosts, of whose events only failures are shown
+	hostSubjects map[string]bool     // hosts included only because they run a copy of interest; just their failures are shown
 }
 
-// NewInquiry returns an inquiry about subjects such as app/web/2. A subject that ends in a slash matches as a prefix.
+// NewInquiry starts a root-cause search, as used by "ganglion why". The arguments are the event subjects to explain, such as
+// "app/web/2". One that ends in a slash matches as a prefix.
 func NewInquiry(about ...string) *Inquiry {
 	return &Inquiry{subjects: about, latest: map[[2]string]Event{}, foundByID: map[string]Event{}, requestedIDs: map[string]bool{}, hostSubjects: map[string]bool{}}
 }
@@ -29,7 +30,7 @@ func (q *Inquiry) Ask(ids ...string) {
 	}
 }
 
-// Of searches a recorder and adds the relevant events to the inquiry.
+// Of scans a host's recorded events, and collects those that matter to this root-cause search.
 func (q *Inquiry) Of(r *Recorder) error {
 	var texts []string
 	for _, subject := range q.subjects {
@@ -45,8 +46,8 @@ func (q *Inquiry) Of(r *Recorder) error {
 	return r.Find(texts, q.Hear)
 }
 
-// Hear offers an event to the inquiry. The inquiry keeps it if it was requested by id, or if it is the latest event of its
-// category (see eventAspect) about one of the inquiry's subjects.
+// Hear feeds one event into the root-cause search. The event is retained if its id was asked for. It is also retained if it
+// concerns something that is being explained, and is the newest of its category so far.
 func (q *Inquiry) Hear(e Event) {
 	if q.requestedIDs[e.ID] {
 		q.foundByID[e.ID] = e
@@ -72,8 +73,9 @@ func (e Event) happenedBefore(o Event) bool {
 	return cmp.Or(cmp.Compare(e.Revision, o.Revision), e.Time.Compare(o.Time)) < 0
 }
 
-// eventAspect classifies an event as "place", "state", "operation" (on an app), "boot" or "maintenance". An inquiry keeps only
-// the latest event of each aspect per subject. eventAspect returns "" for events that explain nothing.
+// eventAspect sorts an event into a category: "place", "state", "operation", "boot" or "maintenance". Within a category, a
+// newer event about the same thing supersedes an older one. Routine events that say nothing about a cause, such as
+// host.vitals, get "".
 func eventAspect(e Event) string {
 	switch e.Kind() {
 	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied":
@@ -99,7 +101,8 @@ func isAppOperationEvent(e Event) bool {
 	return ok && (slices.Contains([]string{"stop", "start", "restart", "move"}, d.Op) || d.Op == "change" && slices.Equal(d.Fields, []string{"count"}))
 }
 
-// Heard returns all events that the inquiry has kept, so that they can be passed to the Hear method of another inquiry.
+// Heard returns the events collected so far, sorted by time. To merge the results of several hosts, pass them to the Hear
+// method of one search.
 func (q *Inquiry) Heard() []Event {
 	all := map[string]Event{}
 	for _, e := range q.foundByID {
@@ -111,8 +114,8 @@ func (q *Inquiry) Heard() []Event {
 	return sortedByTime(all)
 }
 
-// Lacks returns the ids of events that the kept events name as their cause and that have not been requested yet. It returns
-// each id only once.
+// Lacks returns the ids of the causes that still have to be fetched. These are events that a collected event points to. It
+// marks them as requested, so each id is returned only once.
 func (q *Inquiry) Lacks() (ids []string) {
 	for _, e := range q.Heard() {
 		if e.CauseID != "" && !q.requestedIDs[e.CauseID] {
@@ -123,8 +126,9 @@ func (q *Inquiry) Lacks() (ids []string) {
 	return ids
 }
 
-// Hosts adds the hosts of the inquired copies to the inquiry, because the loss of a host may explain a copy's state. It
-// returns the subjects of the newly added hosts. A later call may add more, once further causes have arrived.
+// Hosts widens the search from copies to the hosts that they run on, because a host failure may explain a copy's state. It
+// returns the newly added hosts as event subjects, such as "host/h1". Call it again after fetching more events, since those
+// may reveal more hosts.
 func (q *Inquiry) Hosts() (subjects []string) {
 	for key, e := range q.latest {
 		subject := q.hostOfPlacement(e)
@@ -139,8 +143,8 @@ func (q *Inquiry) Hosts() (subjects []string) {
 	return subjects
 }
 
-// hostOfPlacement returns the subject of the host that an event placed a copy on, or of the lost host
-// for which the copy waits, or "".
+// hostOfPlacement returns the host that a placement event points to, in the form "host/NAME". That is the copy's new host,
+// or the lost host that it is waiting for. The result is "" if there is neither.
 func (q *Inquiry) hostOfPlacement(place Event) string {
 	data, err := place.Payload()
 	if err != nil {
@@ -170,7 +174,9 @@ func (q *Inquiry) Why() []Event {
 			present[e.ID] = e
 		}
 	}
-	if len(present) == 0 { // nothing is wrong, and the causes are no longer recorded
+	// Every event was filtered out, as happens when a healthy app's deployment has aged out of the event log. Show the
+	// latest events rather than nothing.
+	if len(present) == 0 {
 		for key, e := range q.latest {
 			if !q.hostSubjects[key[0]] && !isCopyGone(e) && !q.hasAwaitedHostReturned(e) {
 				present[e.ID] = e
@@ -245,9 +251,9 @@ func (q *Inquiry) findByID(id string) (Event, bool) {
 	return Event{}, false
 }
 
-// explainsCurrentState reports whether e, the latest event for key (subject and aspect), should be shown. It leaves out a
-// copy's state from before its last placement. For a whole app it also leaves out healthy copies that never moved, removed
-// copies, and rollouts and moves from before the app's last change.
+// explainsCurrentState reports whether an event is still relevant enough to show. It must be the latest event of its subject
+// and category. A copy's state from before its last placement is outdated. When a whole app is explained, noise is hidden
+// too: removed copies, healthy copies that never moved, and rollouts and moves that predate the app's last change.
 func (q *Inquiry) explainsCurrentState(key [2]string, e Event) bool {
 	subject, aspect := key[0], key[1]
 	if q.hostSubjects[subject] {
@@ -268,15 +274,17 @@ func (q *Inquiry) explainsCurrentState(key [2]string, e Event) bool {
 		return true
 	}
 
-	// What remains is one copy in an inquiry about its whole app.
+	// The user asked about a whole app, and this event concerns one of its copies. Show it only if the copy is unhealthy or
+	// has recently moved.
 	state, hasState := q.latest[[2]string{subject, "state"}]
 	healthy := hasState && state.Kind() == "app.ready" && !q.isStateOutdated(state, place)
 	return !isCopyGone(place) && (!healthy || place.Kind() == "app.moved" && !q.isSuperseded(place))
 }
 
-// isStateOutdated reports whether a copy's state event predates its latest placement event. Events of different hosts are
-// normally compared by revision. But if the placement event only says that the copy waits for a host, no assignment changes,
-// so the copy's host may never learn of that revision. A state event with a later wall-clock time then counts as current.
+// isStateOutdated reports whether an event about a copy's state, such as "ready", is older than the copy's latest placement
+// event. Events from different hosts are normally ordered by revision. A "waiting for host" event is an exception, because
+// the copy's host is not told of that revision. There, the state counts as current if its timestamp is later or the host has
+// come back.
 func (q *Inquiry) isStateOutdated(state, place Event) bool {
 	if isCopyAwaitingHostEvent(place) && (q.hasAwaitedHostReturned(place) || state.Time.After(place.Time)) {
 		return false
@@ -287,7 +295,8 @@ func (q *Inquiry) isStateOutdated(state, place Event) bool {
 // isCopyAwaitingHostEvent reports whether an event says that a copy waits for a host.
 func isCopyAwaitingHostEvent(e Event) bool { return e.Kind() == "app.unplaced" && !isCopyGone(e) }
 
-// hasAwaitedHostReturned reports whether an event says that a copy waits for a lost host, and that host has since returned.
+// hasAwaitedHostReturned detects an obsolete "copy is waiting for its lost host" event. It returns true if a later event
+// shows that the host is back. For any other kind of event it returns false.
 func (q *Inquiry) hasAwaitedHostReturned(e Event) bool {
 	if !isCopyAwaitingHostEvent(e) {
 		return false
@@ -311,8 +320,9 @@ func (q *Inquiry) isFailureOfCopyHost(e Event) bool {
 	return false
 }
 
-// isSuperseded reports whether the app of event e has been changed since e. A rollback explains the running version until
-// the app is declared again, so a mere operation (stop, restart, …) does not supersede it.
+// isSuperseded reports whether an event is outdated because its app has been changed since. A new spec outdates every event.
+// Operations such as stop or restart outdate all but rollbacks, since the user still needs to see why an old version is
+// running.
 func (q *Inquiry) isSuperseded(e Event) bool {
 	return q.hasLaterIntentEvent(e, "state") || e.Kind() != "rollout.rolledback" && q.hasLaterIntentEvent(e, "operation")
 }

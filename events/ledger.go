@@ -13,11 +13,12 @@ const (
 	ledgerFormat   = 1
 )
 
-// deliveryLedger records which events the publisher has already moved past, although some NATS server has not received them.
+// deliveryLedger tracks the events that must be sent again. The publish cursor advances even if some NATS server has missed
+// or refused an event, and this file remembers where those gaps begin.
 type deliveryLedger struct {
 	// Taken is the seq up to which each embedded NATS server has received all events, by server name.
 	Taken map[string]uint64 `json:"taken"`
-	// Floor is the seq up to which a server without an entry in Taken is assumed to have received all events.
+	// Floor is the default for servers that the map above does not list. They are assumed to have all events up to this seq.
 	Floor uint64 `json:"floor"`
 	// Held is the seq of the first unsent event for each subject that an external NATS server has refused.
 	Held map[string]uint64 `json:"held"`
@@ -52,8 +53,8 @@ func (l *deliveryLedger) receivedUpTo(server string) uint64 {
 	return l.Floor
 }
 
-// save writes the ledger if it has changed. It fsyncs only while refused events are held back, because receipts change the
-// ledger after every burst of events.
+// save writes the delivery state to disk if it has changed. That happens after every burst of events, which is too often for
+// an fsync. So it fsyncs only while the file lists refused events that still have to be sent.
 func (l *deliveryLedger) save() error {
 	b, err := durable.Marshal(ledgerFormat, l)
 	if err != nil || bytes.Equal(b, l.saved) {

@@ -65,11 +65,10 @@ func NewListener(cfg ListenerConfig) (*Listener, error) {
 	return &Listener{cfg: cfg, kinds: kindsByType(), connLock: make(chan struct{}, 1)}, nil
 }
 
-// Listen subscribes to the events that the filters select. It calls the ready callback once it is subscribed, and then
-// passes the events to the heard callback, one at a time. It returns nil when ctx ends. Events may repeat, with the same id,
-// for example if two filters select them. If the connection fails, Listen returns the error, and events are missed until the
-// next call. Listen skips re-sent events that were recorded before the call, because an earlier process may have acted on
-// them.
+// Listen subscribes to the events that match the filters, and blocks until ctx ends or the connection fails. Only the latter
+// is an error; events are then missed until the next call. The first callback runs once the subscription is active. The
+// second gets each event, one at a time, and may see duplicates with the same id. Retransmissions of events from before this
+// call are dropped, because they may have been handled before a restart.
 func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), heard func(Heard)) error {
 	conn, err := l.acquireConn(ctx)
 	if err != nil {
@@ -96,8 +95,8 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 	if err := flushAndWait(ctx, conn.Conn); err != nil {
 		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}
-	// A worker may subscribe only to the events that declared senses need. If it learns of a new sense before its NATS
-	// server does, the server refuses the subscription.
+	// Report a denied subscription, so that the caller can retry. Worker hosts may read only the events that their sensors
+	// use. A worker can learn of a new sensor before the NATS server has updated its permissions.
 	if err := conn.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, earlierErr) {
 		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}

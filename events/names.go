@@ -1,9 +1,9 @@
 package events
 
-// This table names every event. Its rows are methods because they implement Payload, so
-// that the compiler checks the data of an event.
+// This file gives each event its type name. The names are methods rather than map entries, so that each struct implements
+// Payload. Passing any other type to New is then a compile error.
 //
-// A new event needs a struct in fields_*.go, a row here and an entry in Catalogue.
+// A new event needs a struct in fields_*.go, a method here and an entry in Catalogue.
 
 func (HostJoined) EventType() string        { return "host.joined" }
 func (HostSuspect) EventType() string       { return "host.suspect" }

@@ -21,8 +21,8 @@ const headerAge = "Ganglion-Age-Ms"
 // headerRepeat marks an event that is sent again, so subscribers may already have received it.
 const headerRepeat = "Ganglion-Repeat"
 
-// confirmTimeout is how long a server may take to confirm one batch. The batches of
-// a slow link are small, so only a link or a server without any progress needs longer.
+// confirmTimeout is how long a server may take to confirm one batch. Batches shrink on a slow link, so hitting this timeout
+// means that the link or the server is stuck.
 const confirmTimeout = 30 * time.Second
 
 // PublisherConfig configures a Publisher.
@@ -41,9 +41,9 @@ type PublisherConfig struct {
 	// Settle is how long a new connection waits before it publishes, so that routes and
 	// subscribers can recover from the same outage first. 0 means 5 s, negative none.
 	Settle time.Duration
-	// Overlap is the time span of already confirmed events that are resent after a reconnection, counted back from the last
-	// confirmation. A dying server may confirm events without forwarding them. 0 means 2 s, and a negative value turns this
-	// off.
+	// Overlap guards against a dying server that confirms events but never forwards them. After a reconnect, the publisher
+	// repeats the last events of the old connection: with 2 s, those of the final two seconds. 0 means 2 s, and a negative
+	// value turns this off.
 	Overlap time.Duration
 	// RetryMax bounds the jittered, doubling wait between attempts to connect. Refused events
 	// are tried again at this interval. 0 means 30 s.
@@ -86,17 +86,17 @@ type Publisher struct {
 	cursor        *publishCursor // owned by Run, like the next five fields
 	overlap       resendWindow
 	ledger        *deliveryLedger
-	ledgerUnsaved bool   // the ledger has unsaved changes; the cursor file must not advance until they are saved
+	ledgerUnsaved bool   // the list of events to resend has changed; save it before advancing the cursor file
 	inMinority    bool   // the connected server cannot reach a majority of the embedded servers
-	savedFloor    uint64 // ledger.Floor as last written to disk
+	savedFloor    uint64 // seq up to which all servers have every event, according to the file on disk
 	confirmed     atomic.Uint64
 	delivered     atomic.Uint64
 	connected     atomic.Bool
 	cancelSession atomic.Pointer[context.CancelCauseFunc] // cancels Run's current connection attempt or session
 }
 
-// quietAttempts is how many attempts may find no server before the publisher warns: 4 to 15 s by default. An agent that has
-// just started knows no server yet.
+// quietAttempts is how many times the publisher may find no server before it logs a warning. A freshly started agent needs a
+// moment to discover the servers. With the default back-off, these attempts take 4 to 15 s.
 const quietAttempts = 5
 
 // errReconnect ends the current session because Reconnect was called.
@@ -116,9 +116,8 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 // Confirmed is the seq up to which a server has confirmed every event.
 func (p *Publisher) Confirmed() uint64 { return p.confirmed.Load() }
 
-// Delivered returns the seq up to which events count as delivered, which is normally the same as Confirmed. While the
-// connected server cannot reach a majority of the embedded servers, it is the seq up to which all servers have received
-// every event.
+// Delivered returns the seq up to which events have reached the NATS cluster. Normally one server's confirmation is enough.
+// If that server is on the minority side of a partition, only events that every server has acknowledged count.
 func (p *Publisher) Delivered() uint64 { return p.delivered.Load() }
 
 // Connected reports whether there is a connection to a server.
@@ -190,7 +189,8 @@ func (p *Publisher) runSession(ctx context.Context) error {
 	}
 	p.cfg.Logger.Info("events: publishing to NATS", "server", server, "from", p.cursor.seq+1)
 
-	// Let routes and subscribers recover from the same outage first, then measure the round trip with an empty flush.
+	// A reconnect often follows a server outage. Give other servers and subscribers time to reconnect too, or they would
+	// miss the backlog. Then measure the round trip with an empty flush.
 	sleep.For(ctx, p.cfg.Settle)
 	began := time.Now()
 	if err := flushAndWait(ctx, nc); err != nil {
@@ -216,9 +216,8 @@ func (p *Publisher) runSession(ctx context.Context) error {
 	return errors.Join(err, context.Cause(ctx))
 }
 
-// advanceCursor moves the publish cursor past the batch with sequence numbers [first, seq], whose events a server has
-// accepted or which are held for a retry. idle is true if they are all host.vitals events, for which the cursor is saved
-// less often.
+// advanceCursor marks a batch of events as handled. Each of them must have been accepted by a server or noted for a retry.
+// The cursor is saved to disk at once, unless the batch held only routine host.vitals events.
 func (p *Publisher) advanceCursor(first, seq uint64, idle bool) {
 	p.overlap.addBatch(first, time.Now())
 	defer p.updateProgress()
@@ -231,8 +230,9 @@ func (p *Publisher) advanceCursor(first, seq uint64, idle bool) {
 	}
 }
 
-// canDeferLedgerSave reports whether writing the delivery ledger to disk can wait. It can if the cursor file lags behind, as
-// it does after host.vitals events, and the saved ledger covers every event up to the saved cursor.
+// canDeferLedgerSave reports whether new acknowledgements can stay in memory for now, which spares an idle host a disk
+// write. After a crash, everything past the saved cursor is sent again anyway. So the write can wait while the saved cursor
+// lags behind, provided that all earlier events are already saved as delivered.
 func (p *Publisher) canDeferLedgerSave() bool {
 	return p.cursor.savedSeq < p.cursor.seq && p.cursor.savedSeq <= p.savedFloor
 }
@@ -258,7 +258,9 @@ func (p *Publisher) updateProgress() {
 }
 
 func (p *Publisher) saveLedger() {
-	if !p.cfg.Embedded { // external servers got these events, so embedded ones that start later need not
+	// Mark everything as delivered. If the mesh later switches from external to embedded servers, old events are then not
+	// sent again.
+	if !p.cfg.Embedded {
 		p.ledger.Floor = p.cursor.seq
 	}
 	err := p.ledger.save()
@@ -277,15 +279,16 @@ func (p *Publisher) logFirstWriteError(failing *bool, err error) {
 	*failing = err != nil
 }
 
-// reportTrouble calls cfg.Trouble, but only for external NATS servers. Failures of embedded servers are already reported as
-// troubles of their hosts or ports.
+// reportTrouble passes a problem with an external NATS server to the configured callback; "" clears it. It does nothing for
+// embedded servers, whose failures are reported by the mesh's own health checks.
 func (p *Publisher) reportTrouble(note string) {
 	if p.cfg.Trouble != nil && !p.cfg.Embedded {
 		p.cfg.Trouble(note)
 	}
 }
 
-// connectFailureText returns a stable Trouble text for a failed connection. The error's own text differs at each attempt.
+// connectFailureText returns the message that users see when the agent cannot connect to NATS. It does not quote the error,
+// whose text changes with each attempt.
 func connectFailureText(err error) string {
 	if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
 		return "NATS refuses the agent's credentials, so events stay unsent: correct nats or nats_creds in the agent's configuration"

@@ -13,7 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// The subjects of receipts. They are outside of subjectRoot, so no subscriber of events sees them.
+// The NATS subjects on which servers acknowledge the events that they have received. Such an acknowledgement is called a
+// receipt. The subjects lie outside of subjectRoot, so event subscribers do not see them.
 const (
 	receiptRoot           = "_RECEIPTS."
 	subjectReceiptRequest = receiptRoot + "ask."    // followed by the name of the requesting host
@@ -22,16 +23,17 @@ const (
 )
 
 const (
-	// minRouteAge is how old a route between servers must be before receipts list it. A younger route may still lack the
-	// subscriptions of its other end, or be closed as a duplicate.
+	// minRouteAge is how long a connection between two NATS servers must have been up before publishers are told that it
+	// carries events. A younger one may still lack the other side's subscriptions, or be closed as a duplicate.
 	minRouteAge = 2 * time.Second
 	// routeCheckCount is how many times a server checks for a new route after a TLS handshake, once a second.
 	routeCheckCount = 15
 )
 
-// receiptRequest is a publisher's request for a receipt from every server. It is sent after the events that it covers.
+// receiptRequest asks every NATS server to acknowledge the events sent so far. It follows those events on the same
+// connection, so it reaches each server after them.
 type receiptRequest struct {
-	Number uint64 `json:"number"` // increases within one connection; 0 in an unsolicited receipt
+	Number uint64 `json:"number"` // request counter of this connection; 0 if a server announces a change unasked
 	Seq    uint64 `json:"seq"`    // seq of the last event sent before the request
 }
 
@@ -44,9 +46,9 @@ type deliveryReceipt struct {
 	Routes   map[string]uint64 `json:"routes"`  // the id of the connection to each other server
 }
 
-// GiveReceipts answers publishers that ask which servers have received their events. It also notifies the publishers
-// connected to this server of each new route. servers returns how many servers the cluster should have. Call GiveReceipts
-// once the server is ready; it returns when ctx ends.
+// GiveReceipts runs the service that acknowledges events to their publishers, so that they can resend what this server has
+// missed. It also tells its own clients when it has connected to another NATS server. The callback must return the expected
+// size of the NATS cluster. Call GiveReceipts once the server is ready; it returns when ctx ends.
 func (s *Server) GiveReceipts(ctx context.Context, servers func() int) {
 	started := time.Now()
 	state := func() deliveryReceipt {

@@ -19,8 +19,9 @@ func (s *Server) Recheck() error {
 	if s.nats == nil {
 		return nil
 	}
-	// At each reload, nats-server checks its clients and incoming routes again. It closes an outgoing route only if the
-	// route's certificate is missing from the pinned set, so pin the authorized ones for one reload.
+	// A config reload makes nats-server re-authorize its clients and incoming routes, but not the routes that it has
+	// dialled. Those are closed only if they fail certificate pinning. So first reload with just the authorized certificates
+	// pinned. Then reload without pins, so that new hosts can connect.
 	if pinned, gone := s.peers.authorizedKeys(&s.cfg); gone {
 		if err := s.reload(func(o *server.Options) { o.Cluster.TLSPinnedCerts = pinned }); err != nil {
 			return fmt.Errorf("close NATS routes of removed hosts: %w", err)

@@ -60,7 +60,8 @@ type recordScanner struct {
 	skipped       int64 // bytes stepped over since the last good record
 }
 
-// newRecordScanner returns a scanner that reads from in, whose buffer must be large enough for a whole record.
+// newRecordScanner returns a scanner for the records whose seq lies strictly between the two bounds. The reader's buffer
+// must be large enough for a whole record.
 func newRecordScanner(in *bufio.Reader, after, before uint64) *recordScanner {
 	return &recordScanner{in: in, after: after, before: before}
 }

@@ -107,7 +107,8 @@ func OpenRecorder(cfg RecorderConfig) (*Recorder, error) {
 		last: t.seq, dirty: make(chan struct{}, 1),
 	}
 	if published := readPublishCursor(cfg.Dir); published > r.last {
-		// Subscribers have seen seqs that the ring has lost, so these must never be reused.
+		// The end of the event log is missing, but those events were already published. Skip their sequence numbers, so that
+		// subscribers never see one twice.
 		r.log.Error("events: the end of the ring is lost", "recorded", r.last, "published", published)
 		r.dropped = published - r.last
 		r.last = published
@@ -234,7 +235,9 @@ func (r *Recorder) read(from uint64, wanted func(json []byte) bool, fn func(Even
 func (r *Recorder) Follow(ctx context.Context, from uint64, fn func(Event) bool) error {
 	more := true
 	for more {
-		seen := r.Last() // wait beyond this seq later: events up to it that Read skips are lost for good
+		// Note the newest seq before reading, and afterwards wait for a higher one. Waiting for the next unread seq would
+		// spin if that record is damaged.
+		seen := r.Last()
 		err := r.Read(from, func(e Event) bool {
 			from, more = e.Seq+1, fn(e)
 			return more && ctx.Err() == nil

@@ -125,7 +125,7 @@ func (s *eventIDSource) resume(t lastRecord) {
 func (s *eventIDSource) next(now time.Time) string {
 	s.ms = max(s.ms, uint64(max(0, now.UnixMilli())))
 	id, err := ulid.New(s.ms, s.entropy)
-	if err != nil { // the random part of this millisecond is used up
+	if err != nil { // the ULID's counter has overflowed within this millisecond, so use the next one
 		s.ms++
 		id = ulid.MustNew(min(s.ms, ulid.MaxTime()), rand.Reader)
 	}

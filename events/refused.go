@@ -75,11 +75,12 @@ func (r *permissionErrorCollector) markRefused(ctx context.Context, nc *nats.Con
 	return err
 }
 
-// refusedEventRetrier is a sender's state for resending the events that an external server has refused. One pass reads
-// through the ring once, and gives up on a subject at its first refusal.
+// refusedEventRetrier holds the progress of resending the events that an external NATS server has refused. Each retry pass
+// scans the local event log once. If the server refuses a subject again, the rest of that subject's events wait for the next
+// pass.
 type refusedEventRetrier struct {
 	due     alarm
-	next    uint64              // next seq of the current pass; 0 between passes
+	next    uint64              // seq at which the scan for refused events continues; 0 if no scan is running
 	refused map[string]struct{} // subjects that were refused again in this pass
 }
 
@@ -116,7 +117,7 @@ func (s *eventSender) retryHeldEvents(ctx context.Context) error {
 		return held[subject] != 0 && !refused
 	}
 
-	// Find the oldest held event that this pass still has to try.
+	// Find the oldest refused event that has not been retried yet in the current scan of the log.
 	first := s.cursor.seq + 1
 	for subject, seq := range held {
 		if isPending(subject) && seq < r.next { // the subject was first refused during this pass, so retry it in the next pass
@@ -161,7 +162,8 @@ func (s *eventSender) retryHeldEvents(ctx context.Context) error {
 	return nil
 }
 
-// endRetryPass ends a retry pass. It releases each held subject whose events have all been accepted or have left the ring.
+// endRetryPass finishes one scan for refused events. Subjects that were not refused again return to normal publishing: their
+// backlog has been sent, or has aged out of the local log. For the others, it schedules another scan.
 func (s *eventSender) endRetryPass() {
 	r, held := &s.retrier, s.ledger.Held
 	for subject := range held {

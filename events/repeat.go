@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// The delays before a publisher requests receipts, so that one request covers a burst of events. The longer delay
-	// applies when an idle host has sent only host.vitals events.
+	// How long a publisher waits before it asks the servers to acknowledge its events, so that one request covers a whole
+	// burst. The longer delay applies if it has sent only routine host.vitals events.
 	receiptDelay, receiptDelayIdle = time.Second, 10 * time.Minute
 	// repeatMax is the largest number of events that are sent again after a network partition.
 	repeatMax = 10_000
-	// repeatBeforeStart limits what is resent to a restarted server: only events recorded at most this long before its
-	// start. That covers the reboot of a voter; if a server was down for longer, its subscribers were away as well.
+	// repeatBeforeStart is how far back events are resent to a NATS server that has restarted, counted from its start. It is
+	// long enough to cover a reboot. After a longer outage, that server's subscribers count as having been offline, and
+	// offline subscribers are not owed old events.
 	repeatBeforeStart = 10 * time.Minute
 )
 
@@ -35,8 +36,9 @@ type missedEventResender struct {
 	next, last uint64                          // range of seqs that remain to be resent
 }
 
-// followReceipts subscribes to receipts, and learns which servers this connection reaches. A server of an earlier release
-// sends no receipts: the ledger then stays unchanged for the next connection.
+// followReceipts sets up delivery tracking on a new connection. It subscribes to the servers' acknowledgements, and learns
+// which servers this connection reaches. Servers of older releases send none. The record of missed events is then left as it
+// is, for a later connection to act on.
 func (s *eventSender) followReceipts(ctx context.Context) error {
 	receipts := make(chan *nats.Msg, 64)
 	for _, subject := range []string{subjectReceipt + s.cfg.Recorder.host, subjectRoutes + s.nc.ConnectedServerId()} {
@@ -58,12 +60,12 @@ func (s *eventSender) followReceipts(ctx context.Context) error {
 		return err
 	}
 
-	// Wait for the connected server's first receipt, which lists its routes.
+	// Wait for the connected server's first acknowledgement, which lists the other servers that it can reach.
 	for silent := time.After(connectTimeout); s.repeater.tracker.paths == nil; {
 		select {
 		case m := <-receipts:
 			s.handleReceipt(m)
-		case <-silent: // go on without it; at worst, a later receipt causes events to be sent twice
+		case <-silent: // no answer: publish anyway; at worst, some events are later sent twice
 			return nil
 		case <-ctx.Done():
 			return nil
@@ -72,7 +74,7 @@ func (s *eventSender) followReceipts(ctx context.Context) error {
 	return nil
 }
 
-// scheduleReceiptRequest schedules the receipt request that follows a batch of new events.
+// scheduleReceiptRequest arranges for the servers to be asked, after a delay, whether they got a batch that was just sent.
 func (s *eventSender) scheduleReceiptRequest(batch []outgoingEvent) {
 	if s.repeater.tracker == nil {
 		return
@@ -88,7 +90,7 @@ func hasOnlyVitalsEvents(batch []outgoingEvent) bool {
 	return !slices.ContainsFunc(batch, func(o outgoingEvent) bool { return o.kind != HostVitals{}.EventType() })
 }
 
-// requestReceipts requests a receipt from every server.
+// requestReceipts asks every NATS server to acknowledge the events sent so far.
 func (s *eventSender) requestReceipts() error {
 	s.repeater.requestDue = alarm{}
 	b, _ := json.Marshal(s.repeater.tracker.nextReceiptRequest(s.next - 1)) // numbers always encode
@@ -98,8 +100,8 @@ func (s *eventSender) requestReceipts() error {
 	return nil
 }
 
-// handleReceipt processes a server's receipt. It schedules a resend if the routes between servers have changed, and
-// otherwise saves the ledger once all servers have answered.
+// handleReceipt processes a NATS server's acknowledgement. If the connections between servers have changed, events may have
+// been missed, so it schedules a resend. Otherwise it saves the delivery progress once all servers have answered.
 func (s *eventSender) handleReceipt(m *nats.Msg) {
 	r := &s.repeater
 	var got deliveryReceipt
@@ -145,7 +147,7 @@ func (s *eventSender) resendMissedBatch(ctx context.Context) error {
 		return nil
 	}
 
-	// The run is complete. New receipts confirm that the gaps are filled.
+	// All missed events have been resent. Ask the servers to confirm that they now have them.
 	r.tracker.markGapsFilled(r.gaps)
 	r.gaps = nil
 	s.scheduleResend()

@@ -78,8 +78,8 @@ func (r *segmentRing) append(seq uint64, unixNS int64, payload []byte) error {
 	r.buf = appendRecord(r.buf[:0], seq, unixNS, payload)
 	err := r.write(seq)
 	if errors.Is(err, syscall.ENOSPC) && len(r.segs) > segmentCount/2 && r.evictOldest() {
-		// The disk is full: reuse the space of the oldest segment. Keep half of the ring, so
-		// that filling the disk cannot erase the history.
+		// The disk was full, and the oldest segment has been deleted to make space, so try again. At most half of the
+		// segments are sacrificed this way, so that a full disk cannot wipe out the event history.
 		err = r.write(seq)
 	}
 	if err == nil {

@@ -94,8 +94,8 @@ func (r *segmentRing) scan(v segmentView, fn func(ringRecord) bool) error {
 	}
 }
 
-// firstSeqSince returns the seq of the first record at or after a wall clock time, or next if there is none. It assumes that
-// the clock mostly ran forward: it searches backwards for the newest segment that starts earlier, and scans forward from
+// firstSeqSince returns the seq of the first record written at or after a wall-clock time. If there is none, it returns
+// fallbackSeq. It assumes that the clock mostly ran forward: it finds the newest segment that starts earlier, and scans from
 // there.
 func (r *segmentRing) firstSeqSince(unixNS int64, next uint64) (uint64, error) {
 	vs := r.viewsFrom(0)

@@ -12,8 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// Events are resent in small batches with a pause after each, about 80 KiB/s. A host's own server confirms at once, so
-// batchPacer alone would let all hosts flood a route that has just come back.
+// Resending is limited to a fixed rate of about 80 KiB/s. The usual adaptive pacing measures only the hop to the nearest
+// NATS server, which is often local. It would not stop all hosts from flooding a link between servers that has just
+// recovered.
 const (
 	resendBatchBytes = 8 << 10
 	resendPause      = 100 * time.Millisecond
@@ -80,9 +81,9 @@ func (s *eventSender) sendNewEvents(ctx context.Context) error {
 	return nil
 }
 
-// send publishes one batch: it reads up to size bytes of events with seqs in [first, last], and publishes those for which
-// the wanted callback returns true. It waits for the server's confirmation, and then pauses to pace the link. The result
-// done is the last seq processed.
+// send publishes one batch from an inclusive range of sequence numbers. It reads about maxBytes of events, and skips those
+// that the callback rejects. It then waits for the server's confirmation, and pauses to limit the bandwidth used. It returns
+// the last seq that it has read, and the events that it has sent.
 func (s *eventSender) send(ctx context.Context, first, last uint64, size int, wanted func(outgoingEvent) bool) (done uint64, batch []outgoingEvent, err error) {
 	began, bytes := time.Now(), 0
 	var failed error

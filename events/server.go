@@ -48,15 +48,17 @@ type ServerConfig struct {
 	RouteTLS *tls.Config
 	// Authorize names the host a verified connection belongs to.
 	Authorize func(tls.ConnectionState) (host string, ok bool)
-	// Voter reports whether the host calling from that address is or recently was a voter.
-	// Only such a host may open routes and publish a leader's events (rollouts, intents,
-	// other hosts). Nil allows every authorized host.
+	// Voter reports whether a connecting host is a Raft voter, or recently was one. Only voters may join the NATS cluster as
+	// servers. Only they may publish the events that come from the leader, such as rollouts or the failure of another host.
+	// If the callback is nil, every authorized host may do both.
 	Voter func(host string, from net.Addr) bool
-	// Worker is tried for a verified connection that Authorize has refused. If the connection is a worker's, it returns the
-	// worker's name and the event patterns that it may subscribe to. Nil admits no workers.
+	// Worker is a callback that recognises the certificates of worker hosts. It is consulted after the Authorize callback
+	// has declined a connection. It returns the worker's name and the event patterns that the worker may subscribe to. If it
+	// is nil, workers cannot connect.
 	Worker func(tls.ConnectionState) (host string, hears []string, ok bool)
-	// Operator is tried for a verified connection that Authorize has refused. If the connection is an operator's, it returns
-	// which events the operator may read. Nil admits no operators.
+	// Operator is a callback that recognises the certificates of users. It is consulted after the Authorize callback has
+	// declined a connection. It returns which events that user may read. If it is nil, users cannot connect with a
+	// certificate.
 	Operator func(tls.ConnectionState) (scope Scope, ok bool)
 	// ClientPortTLS replaces TLS at the client port; it must verify client certificates too.
 	ClientPortTLS *tls.Config

@@ -16,8 +16,9 @@ import (
 //     bound to: anonymous, may subscribe, never publish;
 //   - anything else is refused.
 //
-// All rights are allow-lists. User names and passwords are ignored. Every change of routes checks all clients and routes
-// again, so a host's rights follow its voter status without a reconnection.
+// All permissions are allow-lists. User names and passwords are ignored. When the list of NATS servers changes, the server
+// reloads and authorizes every connection again. A host therefore gains or loses a voter's permissions without having to
+// reconnect.
 type clientAuth struct {
 	cfg     *ServerConfig
 	replica *replicaManager
@@ -62,8 +63,8 @@ func (a *clientAuth) readerRights() *server.Permissions {
 }
 
 func (a *clientAuth) hostUser(host string, voter bool) *server.User {
-	// No Username: at a reload of routes nats-server would look for it among
-	// the configured users, of which there are none, and drop the client.
+	// Leave the user name empty. On a config reload, nats-server disconnects clients whose user name is not in its static
+	// configuration, and we configure no users.
 	p := eventPermissions(append(publishRights(a.cfg.Mesh, host, voter), subjectReceiptRequest+host))
 	p.Subscribe.Allow = append(p.Subscribe.Allow, subjectReceipt+host, subjectRoutes+"*")
 	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowStreamPublishing(p, host))}

@@ -26,8 +26,8 @@ func (s *Server) options() (*server.Options, error) {
 		Port:       natsPortOrRandom(c.Port),
 		DontListen: c.InProcessOnly,
 		NoSigs:     true,
-		// Without a replica there is no JetStream, and no system account, whose
-		// statistics would cost traffic and CPU while nothing happens.
+		// Only JetStream needs the system account, and addJetStream sets that up. Without JetStream it stays off, because
+		// its statistics cost traffic and CPU even when idle.
 		NoSystemAccount: true,
 		MaxConn:         maxConns,
 		MaxPending:      maxPending,
@@ -48,8 +48,8 @@ func (s *Server) options() (*server.Options, error) {
 			Name: c.ClusterName, Host: c.Host, Port: c.ClusterPort, Advertise: c.Advertise,
 			TLSConfig: combineTLSConfigs(c.TLS, s.dialTLS()),
 			PoolSize:  -1, // one connection between two servers is enough for events
-			// Clients would fail over to advertised servers, but most clients are accepted
-			// only on their own host.
+			// Do not tell clients about the other servers. They would try to fail over to them, but clients without a
+			// certificate may connect only to the server on their own machine.
 			NoAdvertise: true,
 		}
 		o.CustomRouterAuthentication = &routeAuth{cfg: c, peers: &s.peers}
@@ -106,9 +106,8 @@ func (l *natsLog) fatalErr() error { return l.err }
 // Noticef implements server.Logger. Notices are chatter about connections.
 func (l *natsLog) Noticef(format string, v ...any) { l.log.Debug(fmt.Sprintf(format, v...)) }
 
-// Warnf implements server.Logger. One warning is not passed on: nats-server
-// sees InsecureSkipVerify, but not that VerifyConnection verifies the peer,
-// which ServerConfig demands.
+// Warnf implements server.Logger. It suppresses nats-server's warning about InsecureSkipVerify, which is a false alarm here.
+// Our TLS configs check the peer in a VerifyConnection callback instead, and NewServer refuses any that do not.
 func (l *natsLog) Warnf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
 	if strings.Contains(msg, "DO NOT USE IN PRODUCTION") {

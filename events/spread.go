@@ -6,29 +6,29 @@ import (
 )
 
 // deliveryTracker tracks, for one connection, which of this host's events have reached which embedded NATS server. A route
-// between servers delivers messages in order, and loses some only when it breaks. So a server's receipt confirms all events
-// that were sent over the same route before the request.
+// between servers delivers messages in order, and loses some only when it breaks. So when a server acknowledges a request,
+// it has all events that were sent over the same route before that request.
 //
-// It does no I/O and reads no clock.
+// The tracker is pure bookkeeping: it does no I/O and reads no clock.
 type deliveryTracker struct {
 	ledger          *deliveryLedger
 	connectedServer string                          // name of the connected server
 	paths           map[string]*serverDeliveryState // delivery state of each reachable server, including the connected one, by name
-	lastRequest     uint64                          // number of the last receipt request; each connection starts at a random number
-	staleUpTo       uint64                          // receipt requests up to this number predate the last change of routes
+	lastRequest     uint64                          // id of the last request for acknowledgements; counts up from a random start
+	staleUpTo       uint64                          // ignore acks for requests up to this id: links between servers have changed since
 	reachesAll      bool                            // there is a path to every server of the cluster
 }
 
 // serverDeliveryState is the delivery state of one server for as long as the route to it stays unbroken.
 type serverDeliveryState struct {
-	route   uint64         // id of the NATS route; 0 for the connected server
-	gapEnd  uint64         // last seq to resend, because it was sent before this route existed; 0 if none
-	receipt receiptRequest // last request that the server has answered; zero if that request is stale
+	route   uint64         // id of the NATS route to this server; 0 if the publisher is connected to it directly
+	gapEnd  uint64         // the server was unreachable for events up to this seq; 0 if it has missed none
+	receipt receiptRequest // the latest request that the server has acknowledged; reset when routes change
 	started time.Time      // when the server started; zero until it has answered
 }
 
-// applyReceipt processes a receipt. sent is the seq of the last event sent so far. It reports whether the routes between
-// servers have changed, in which case all servers must be asked for new receipts.
+// applyReceipt records a NATS server's acknowledgement. It reports whether the connections between servers have changed. In
+// that case earlier acknowledgements are void, and the caller must request new ones.
 func (s *deliveryTracker) applyReceipt(r deliveryReceipt, sent uint64, now time.Time) (changed bool) {
 	if r.Server == s.connectedServer {
 		changed = s.updateReachableServers(r, sent)
@@ -45,8 +45,9 @@ func (s *deliveryTracker) applyReceipt(r deliveryReceipt, sent uint64, now time.
 	return changed
 }
 
-// updateReachableServers updates the set of reachable servers from the routes in a receipt of the connected server. A server behind a
-// new route is marked as having missed events, unless it has confirmed all that were sent so far.
+// updateReachableServers updates which NATS servers our events can reach, from the list of peers that our own server has
+// reported. A peer whose connection is new may have missed events. It is marked for a resend, unless it has already
+// acknowledged everything sent so far.
 func (s *deliveryTracker) updateReachableServers(r deliveryReceipt, sent uint64) (changed bool) {
 	next := map[string]*serverDeliveryState{}
 	keep := func(name string, route uint64) {
@@ -73,13 +74,13 @@ func (s *deliveryTracker) updateReachableServers(r deliveryReceipt, sent uint64)
 	return changed
 }
 
-// nextReceiptRequest returns the next receipt request, which covers the events up to the given seq.
+// nextReceiptRequest builds a message that asks the servers to acknowledge all events up to the given seq.
 func (s *deliveryTracker) nextReceiptRequest(sent uint64) receiptRequest {
 	s.lastRequest++
 	return receiptRequest{Number: s.lastRequest, Seq: sent}
 }
 
-// invalidateRequests marks all earlier receipt requests as stale, and forgets their answers.
+// invalidateRequests marks all earlier requests for acknowledgements as stale, and forgets their answers.
 func (s *deliveryTracker) invalidateRequests() {
 	s.staleUpTo = s.lastRequest
 	for _, p := range s.paths {
@@ -87,8 +88,9 @@ func (s *deliveryTracker) invalidateRequests() {
 	}
 }
 
-// updateLedger enters the receipts into the ledger. A receipt counts only once the connected server has answered the same
-// request, which shows that the route was still the same.
+// updateLedger advances the record of how far each server has received our events. A remote server's acknowledgement is
+// trusted only after our own server has answered the same request. That answer would reveal a reconnect between the two,
+// during which events could have been lost.
 func (s *deliveryTracker) updateLedger() {
 	l := s.ledger
 	floor := uint64(maxSeq)
@@ -98,13 +100,13 @@ func (s *deliveryTracker) updateLedger() {
 		}
 		floor = min(floor, l.receivedUpTo(name))
 	}
-	if s.reachesAll { // all servers are reachable, so any other in the ledger has left the cluster
+	if s.reachesAll { // the whole cluster is reachable, so forget servers that are no longer part of it
 		maps.DeleteFunc(l.Taken, func(name string, _ uint64) bool { return s.paths[name] == nil })
 		l.Floor = max(l.Floor, floor)
 	}
 }
 
-// allAnswered reports whether every reachable server has given a receipt for seq.
+// allAnswered reports whether every reachable server has acknowledged the events up to seq.
 func (s *deliveryTracker) allAnswered(seq uint64) bool {
 	for _, p := range s.paths {
 		if p.receipt.Seq < seq {
@@ -121,8 +123,9 @@ func (s *deliveryTracker) serversWithGaps() map[string]*serverDeliveryState {
 	return gaps
 }
 
-// markGapsFilled records that the missed events have been sent again. If a server's route has broken meanwhile, the server
-// has a new entry in s.paths, which is not affected.
+// markGapsFilled records that the given servers have been sent the events that they missed. It is safe even if a server has
+// reconnected during the resend. A reconnect creates a fresh state object, so clearing the old object leaves the new gap on
+// record.
 func (s *deliveryTracker) markGapsFilled(gaps map[string]*serverDeliveryState) {
 	for _, p := range gaps {
 		p.gapEnd = 0

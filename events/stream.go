@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// feedRoot begins the subjects on which hosts feed the stream: ganglion-stream.<mesh>.<host>.….
-	// The stream stores a message under the event's own subject. Plain subscribers never see it.
+	// feedRoot is the prefix of the subjects on which hosts write events to JetStream: ganglion-stream.<mesh>.<host>.…. The
+	// separate prefix keeps ordinary subscribers from getting each event twice. The stream rewrites the subject to the
+	// event's normal one when it stores a message.
 	feedRoot = "ganglion-stream"
 
 	// duplicateWindow is how long the JetStream stream remembers a message id in order to drop duplicates.
@@ -25,7 +26,7 @@ const (
 	apiTimeout = 5 * time.Second
 )
 
-// Error codes of JetStream's API, and of the gate that filters clients' requests to it.
+// Error codes of JetStream's API, and of the proxy that filters clients' requests to it.
 const (
 	codeUnavailable = uint16(server.JSClusterNotAvailErr)
 	codeNotFound    = uint16(server.JSStreamNotFoundErr)
@@ -101,7 +102,8 @@ type streamMeta struct {
 	Voters []string         `json:"voters"`         // hosts that have been voters while this stream or a predecessor existed
 }
 
-// maxLineage bounds the predecessors in streamMeta.From. A host that has missed more rebuilds sends all its events again.
+// maxLineage limits how many earlier incarnations the JetStream stream remembers. The stream is recreated whenever the set
+// of voters changes. A host that last wrote to a forgotten incarnation sends all its events again.
 const maxLineage = 16
 
 // streamMetaOf returns the identity of a stream. A stream on external servers has no such metadata, and is identified by its
@@ -128,8 +130,8 @@ func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 	return next
 }
 
-// contains reports whether the stream has received all messages up to position p, directly or from a predecessor. last is
-// the stream's last sequence number.
+// contains reports whether the stream has all messages up to a saved position. The position may refer to an earlier
+// incarnation of the stream, provided that its messages were copied into this one.
 func (m streamMeta) contains(p streamPosition, last uint64) bool {
 	return p.Seq <= last && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
 }

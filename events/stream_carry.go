@@ -20,7 +20,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// replicaDir is the directory of a voter's replicas:
+// replicaDir is the directory in which a voter stores its replica of the JetStream event stream. The stream is rebuilt for
+// each new set of voters, called an epoch. So the directory holds the current stream, and the previous one until that has
+// been copied.
 //
 //	now/        the store of JetStream
 //	now/epoch   its epoch
@@ -54,9 +56,9 @@ func (d replicaDir) markComplete() error {
 	return os.RemoveAll(d.oldStore())
 }
 
-// prepare sets up the directory now/ as the JetStream store for the current set of voters (the epoch), before the server
-// starts. It moves the stream of another epoch to old/, unless that stream is incomplete and old/ already has one. A lone
-// voter adopts the old stream as it is. Each step can be repeated after a crash.
+// prepare readies the JetStream data directory before the server starts. If the set of voters has changed, it sets the
+// stored stream aside, to be copied into a new cluster, and begins an empty store. A half-copied stream never replaces one
+// that was set aside earlier. It is safe to run again after a crash.
 func (d replicaDir) prepare(r *ReplicaConfig, mesh string) error {
 	marker, old := filepath.Join(d.currentStore(), "epoch"), d.oldStream(mesh)
 	storedEpoch, err := os.ReadFile(marker)
@@ -79,12 +81,13 @@ func (d replicaDir) prepare(r *ReplicaConfig, mesh string) error {
 		}
 	}
 
-	// A lone voter needs no restore from a snapshot: it moves the old stream into its store.
+	// A cluster must import the old stream through JetStream, so that it gets replicated. A single server can simply take
+	// over the files.
 	if r.Voters > 1 || !pathExists(old) || d.isComplete() {
 		return nil
 	}
 	if err := convertToSingleReplica(old); err != nil {
-		return os.RemoveAll(d.oldStore()) // the old stream is damaged; the hosts' recorders will fill a new one
+		return os.RemoveAll(d.oldStore()) // discard the damaged stream; hosts will refill a new one from their local logs
 	}
 	return moveDir(old, streamDirIn(d.currentStore(), r.account(), mesh))
 }
@@ -196,8 +199,8 @@ func rewindConsumers(ctx context.Context, nc *nats.Conn, info *server.StreamInfo
 	return nil
 }
 
-// restoreFromSnapshot copies the stream from one server (connection old) to another (connection nc). It uses a snapshot,
-// which keeps sequence numbers, times and the positions of consumers.
+// restoreFromSnapshot copies the event stream from one NATS server to another. It uses a JetStream snapshot, which preserves
+// sequence numbers, timestamps and the positions of consumers.
 func (k *replicaManager) restoreFromSnapshot(ctx context.Context, old, nc *nats.Conn, spec streamSpec) error {
 	chunks, err := old.SubscribeSync(old.NewInbox())
 	if err != nil {

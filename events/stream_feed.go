@@ -32,8 +32,8 @@ type StreamConfig struct {
 	// it is missing.
 	External bool
 	Bounds   StreamBounds
-	// Look is how often an idle host checks that the stream has not been replaced since the host wrote to it. 0 means a
-	// minute.
+	// Look is a polling interval. An idle host checks this often whether the stream has been recreated without its events. 0
+	// means one minute.
 	Look   time.Duration
 	Logger *slog.Logger // nil discards
 }
@@ -46,7 +46,8 @@ type Stream struct {
 	failure atomic.Pointer[error]
 }
 
-// NewStream prepares a client, and does not connect yet. A recorder must have at most one Stream.
+// NewStream creates a host's JetStream client, without connecting yet. Create at most one for each Recorder, because the
+// client saves its progress in the Recorder's directory.
 func NewStream(cfg StreamConfig) (*Stream, error) {
 	switch {
 	case cfg.Recorder == nil:
@@ -154,8 +155,9 @@ func (s *Stream) runSession(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// verifyOrRewindFeedCursor moves the cursor to the given position if the stream holds all events up to there. Otherwise it
-// rewinds the cursor to the oldest recorded event that is within the stream's maximum age.
+// verifyOrRewindFeedCursor saves this host's upload progress, after checking that JetStream still has everything sent so
+// far. If the stream has lost messages, the upload starts over. It then begins with the oldest local event that is young
+// enough for the stream to retain.
 func (s *Stream) verifyOrRewindFeedCursor(ctx context.Context, nc *nats.Conn, fed feedCursor) error {
 	info, err := s.fetchInfo(ctx, nc)
 	if err != nil {

@@ -20,22 +20,23 @@ const (
 	gateBack = "BACK" // prefixed to a request's reply subject inside the stream's account
 
 	inboxRoot = "_INBOX" // prefix of consumers' inboxes
-	ackRoot   = "_FED"   // prefix of the answers to a host that feeds the stream: _FED.<host>.…
+	ackRoot   = "_FED"   // prefix of the acks for a host that writes events to the stream: _FED.<host>.…
 
 	pullSubject = "$JS.API.CONSUMER.MSG.NEXT"
 
-	// feedInfo is the subject suffix with which a feeding host asks for the stream's description instead of storing an
-	// event.
+	// feedInfo is a special subject suffix. A host that writes events to the stream uses it to request the stream's status
+	// instead.
 	feedInfo = "info"
 )
 
-// gateSubject returns the subject prefix on which this server's gate receives requests of one kind, such as gateAPI.
+// gateSubject returns the internal subject prefix for one kind of request. Clients' JetStream requests are redirected to it,
+// so that this server's filtering proxy can check them first.
 func (c *ServerConfig) gateSubject(kind string) string {
 	return gateRoot + "." + c.Name + "." + kind + "."
 }
 
-// streamGate filters the messages that clients send to the JetStream stream's account, and strips their headers. NATS permissions
-// cannot do this, because they look at neither reply subjects nor payloads.
+// streamGate is a filtering proxy between clients and the JetStream stream. It checks each message and strips its headers.
+// NATS permissions cannot do this, because they look at neither reply subjects nor payloads.
 type streamGate struct {
 	mesh         string
 	isOrWasVoter func(host string) bool
@@ -108,7 +109,9 @@ func (g streamGate) filterHostPublish(host, subject string, data []byte) (*nats.
 		return nil, fmt.Errorf("host %s may not publish event %s on %.200s", host, e.ID, subject)
 	}
 
-	id := e.ID // voters use the bare id, so that a decision recorded by two leaders is stored once
+	// Deduplicate voters' events by the event id alone. Two successive leaders may publish the same event, and it should be
+	// stored once.
+	id := e.ID
 	if !voter {
 		id = host + "/" + id // otherwise a host could get another host's event dropped as a duplicate
 	}
@@ -144,8 +147,8 @@ func (k *replicaManager) forwardClientRequests(outer, inner *nats.Conn) error {
 		}
 	}
 
-	// Relay the JetStream API's answers: they have already crossed accounts once, and nats-server does not export them
-	// again.
+	// Republish the JetStream API's replies to the clients' inboxes. They come from the NATS system account into the
+	// stream's account. nats-server would not forward them a second time, into the clients' account.
 	back := k.cfg.gateSubject(gateBack)
 	_, err := inner.Subscribe(back+">", func(m *nats.Msg) {
 		if len(m.Data) > 0 { // an empty message only says that there are no responders
@@ -155,8 +158,9 @@ func (k *replicaManager) forwardClientRequests(outer, inner *nats.Conn) error {
 	return err
 }
 
-// forwardOrRefuse publishes m in the stream's account, or replies with an error if m was refused or the stream is not ready.
-// It ignores publish errors, because a broken connection ends the session anyway.
+// forwardOrRefuse passes a client's checked message on to JetStream. If the check failed or the stream is not ready, it
+// sends the client an error instead. Publish errors are ignored: they mean that the connection broke, which triggers a
+// reconnect anyway.
 func (k *replicaManager) forwardOrRefuse(inner *nats.Conn, m *nats.Msg, refused error, reply string) {
 	var answer server.ApiResponse
 	switch trouble := *k.trouble.Load(); {

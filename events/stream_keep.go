@@ -42,8 +42,9 @@ var ErrBoundsDiffer = errors.New("the voters differ in nats_stream_age or nats_s
 
 var errNotBuilt = errors.New("the voters are building the stream")
 
-// replicaManager manages one voter's replica of the JetStream stream. Together with the other voters it builds the stream
-// for the current set of voters (the epoch). It also maintains the stream's configuration and runs this server's gate.
+// replicaManager manages one voter's replica of the JetStream event stream. Whenever the set of voters changes, the managers
+// rebuild the stream together. Each one also keeps the stream's configuration up to date, and runs the proxy that filters
+// its clients' JetStream requests.
 type replicaManager struct {
 	cfg   *ServerConfig
 	dir   replicaDir
@@ -51,7 +52,7 @@ type replicaManager struct {
 	began time.Time
 
 	account  atomic.Pointer[server.Account]
-	meta     atomic.Pointer[streamMeta] // identity of the finished stream; while nil, the gate forwards nothing
+	meta     atomic.Pointer[streamMeta] // the stream's identity; nil while it is not ready, and clients are then turned away
 	report   atomic.Pointer[replicaReport]
 	trouble  atomic.Pointer[error]
 	stop     chan struct{}
@@ -92,8 +93,8 @@ func (k *replicaManager) registerOwnConn(c server.ClientAuthentication) bool {
 	return true
 }
 
-// isOrWasVoter reports whether a host may feed a leader's events into the stream. Former voters may, because their recorders
-// can still hold such events.
+// isOrWasVoter reports whether a host may store events that only a leader emits, such as rollouts. Former voters qualify,
+// because they may still have to upload events from their time as leader.
 func (k *replicaManager) isOrWasVoter(host string) bool {
 	meta := k.meta.Load()
 	return meta != nil && slices.Contains(meta.Voters, host) || k.cfg.Voter(host, nil)
@@ -118,7 +119,7 @@ func (k *replicaManager) run(ctx context.Context, ns *server.Server) {
 	}
 	k.report.Store(k.inspectReplica(ctx))
 	if local := k.localReplicaInfo(); local != nil && k.report.Load().Whole {
-		k.meta.Store(new(streamMetaOf(local))) // a replica can be read without a leader
+		k.meta.Store(new(streamMetaOf(local))) // serve reads from the local data at once; that needs no JetStream leader
 	}
 	for ctx.Err() == nil {
 		if err := k.runSession(ctx); ctx.Err() == nil {
@@ -144,15 +145,16 @@ func (k *replicaManager) inspectReplica(ctx context.Context) *replicaReport {
 	return b
 }
 
-// connectInProcess returns a connection that calls cancel when it closes. The connection has its own inbox prefix, because
-// messages to the default inboxes are exported to consumers.
+// connectInProcess opens an in-memory connection to the embedded server, and calls the cancel function when it closes.
+// Replies use a private inbox prefix, because ordinary clients can read everything sent to the default _INBOX subjects.
 func connectInProcess(ns *server.Server, name string, cancel context.CancelCauseFunc) (*nats.Conn, error) {
 	return nats.Connect("", nats.InProcessServer(ns), nats.Name(name), nats.NoReconnect(), nats.Timeout(confirmTimeout), nats.CustomInboxPrefix("_KEEPER"),
 		nats.ClosedHandler(func(nc *nats.Conn) { cancel(closedErr(nc)) }),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // a dropped request times out at its sender
 }
 
-// runSession serves the gate and reconciles the stream until a connection breaks.
+// runSession proxies clients' JetStream requests, and periodically reconciles the stream. It returns when a connection to
+// the embedded server breaks or ctx ends.
 func (k *replicaManager) runSession(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -197,7 +199,7 @@ func (k *replicaManager) runSession(ctx context.Context) error {
 	if err := cmp.Or(polls.Unsubscribe(), k.nats.ShutdownJetStream()); err != nil {
 		return err
 	}
-	<-ctx.Done() // keep serving the gate, which tells clients why the stream has stopped
+	<-ctx.Done() // stay connected, so that clients get an error that says why the stream has stopped
 	return context.Cause(ctx)
 }
 
@@ -214,18 +216,19 @@ func (k *replicaManager) mustStopJetStream() bool {
 	})
 }
 
-// reconcile takes one step towards a finished stream with the configured bounds. It returns the current problem, if any.
+// reconcile does the next thing that the stream needs: creating it, copying in the previous stream's data, or updating its
+// limits. It returns nil if the stream is healthy, and otherwise the current problem.
 func (k *replicaManager) reconcile(ctx context.Context, nc *nats.Conn) error {
 	var info server.StreamInfo
 	if k.cfg.Replica.Voters > 1 && !k.nats.JetStreamIsCurrent() && k.meta.Load() == nil {
-		return fmt.Errorf("%w: too few of them answer", errNotBuilt) // a request would only time out
+		return fmt.Errorf("%w: too few of them answer", errNotBuilt) // fail fast: JetStream cannot answer without a quorum
 	}
 
 	err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.INFO", k.cfg.Mesh), nil, &info)
 	switch {
 	case err == nil && streamMetaOf(&info).Epoch == k.cfg.Replica.Epoch:
 		return k.maintainStream(ctx, nc, &info)
-	case err == nil && k.cfg.Replica.Voters == 1: // a lone voter has adopted the old stream in replicaDir.prepare
+	case err == nil && k.cfg.Replica.Voters == 1: // a single voter reuses the previous stream's files; only the metadata is outdated
 		if err := rewindConsumers(ctx, nc, &info); err != nil {
 			return err
 		}
@@ -236,10 +239,10 @@ func (k *replicaManager) reconcile(ctx context.Context, nc *nats.Conn) error {
 		return err
 	}
 
-	// This epoch has no usable stream. The voters choose one of them to build it.
+	// The current set of voters has no usable stream yet. Poll the voters to decide which one creates it.
 	reports := k.pollVoters(ctx, nc)
 	if errors.Is(err, errNoAnswer) && slices.ContainsFunc(reports, func(b replicaReport) bool { return b.Whole }) {
-		return err // a finished stream exists and only lacks a leader; it is not left over from a failed restore
+		return err // some voter has a complete stream, so do not delete it; wait for its leader election
 	}
 	builder, chooseErr := chooseStreamBuilder(reports, k.cfg.Replica.Voters, time.Since(k.began))
 	if chooseErr != nil || builder != k.cfg.Name {
@@ -315,7 +318,9 @@ func (k *replicaManager) buildStream(ctx context.Context, nc *nats.Conn, reports
 			return err
 		}
 		unfinished := streamMetaOf(info)
-		unfinished.Epoch = "" // clear the epoch, so that the copy never looks finished, even if former voters return
+		// Leave the new stream's "complete" marker unset until all data is in. The old value would count as valid if the
+		// previous set of voters came back.
+		unfinished.Epoch = ""
 		if err := k.restoreFromSnapshot(ctx, old, nc, k.streamSpecFor(unfinished, len(reports))); err != nil {
 			return err
 		}
@@ -333,8 +338,9 @@ func (k *replicaManager) buildStream(ctx context.Context, nc *nats.Conn, reports
 	return errNotBuilt
 }
 
-// markStreamBuilt marks a stream as finished, by writing the current epoch into its metadata once it has the old stream's
-// content. It returns errNotBuilt even on success, because clients are let in only by the next reconcile.
+// markStreamBuilt records in the stream's metadata that all old data has been copied in, and that the stream belongs to the
+// current voters. It never returns nil. Success is reported as errNotBuilt, because the stream stays closed to clients until
+// the next reconcile.
 func (k *replicaManager) markStreamBuilt(ctx context.Context, nc *nats.Conn, old *server.StreamInfo, reports []replicaReport) error {
 	meta := withVotersFromReports(streamMetaOf(old).successor(k.cfg.Replica.Epoch, rand.Uint64(), old.State.LastSeq), reports)
 	if err := callJetStreamAPI(ctx, nc, streamAPISubject("STREAM.UPDATE", k.cfg.Mesh), k.streamSpecFor(meta, len(reports)), nil); err != nil {
@@ -354,8 +360,9 @@ func withVotersFromReports(meta streamMeta, reports []replicaReport) streamMeta 
 	return meta
 }
 
-// maintainStream lets clients use a finished stream, drops the old replica once the new one has caught up, and applies the
-// age and size limits on which the voters agree.
+// maintainStream does the routine work on a fully built stream. It opens the stream to clients. It deletes the previous
+// stream's files once the local replica has caught up. Finally, it applies new age and size limits if the voters agree on
+// them.
 func (k *replicaManager) maintainStream(ctx context.Context, nc *nats.Conn, info *server.StreamInfo) error {
 	meta, r := streamMetaOf(info), k.cfg.Replica
 	k.meta.Store(&meta)

@@ -22,8 +22,9 @@ const (
 	readTries = 5
 )
 
-// Read calls fn for each event in the stream that filter selects, from since on, until fn returns false. It leaves out the
-// events of hosts for which skip returns true. Events come in the order of storage, and may repeat.
+// Read passes stored events to a callback, until the callback returns false. It selects the events that match the filter and
+// are not older than the given time. The skip function can exclude events by their source host. Events come in storage
+// order, and may repeat.
 func (s *Stream) Read(ctx context.Context, filter Filter, since time.Time, skip func(host string) bool, fn func(Event) bool) error {
 	return s.withReader(ctx, func(r *streamReader) error { return r.scan(filter.pattern(), since, skip, fn) })
 }
@@ -58,7 +59,7 @@ func (s *Stream) Inquire(ctx context.Context, q *Inquiry, about, ids []string, s
 		if len(missing) == 0 {
 			return nil
 		}
-		return r.scan(">", since.Add(-clockSlack), skip, hear) // allow for the clock of the host that made the id
+		return r.scan(">", since.Add(-clockSlack), skip, hear) // start early: the timestamps in the ids come from other hosts, whose clocks may be off
 	})
 }
 

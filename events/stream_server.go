@@ -15,8 +15,8 @@ import (
 // ReplicaConfig makes a Server keep a replica of the stream.
 type ReplicaConfig struct {
 	Dir string // made if missing
-	// Epoch identifies the set of voters, in letters and digits. The servers of one epoch form a JetStream cluster of their
-	// own, and build their stream from the best replica of an earlier epoch.
+	// Epoch is an alphanumeric id of the current set of voters. Servers with the same id form one JetStream cluster. When
+	// the id changes, the new cluster copies its stream from the voter that has the most complete old data.
 	Epoch  string
 	Voters int // number of voters; a lone voter has no ClusterPort
 	Bounds StreamBounds
@@ -48,8 +48,8 @@ func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
 	o.JetStreamMaxStore, o.JetStreamMaxMemory = 1<<50, 64<<20
 	o.NoSystemAccount, o.SystemAccount = false, r.systemAccount()
 	if r.Voters > 1 {
-		// At its first start, JetStream takes the number of routes as the size of the cluster. So pad the routes with this
-		// server's own address.
+		// At its first start, JetStream infers the cluster size from the number of configured routes. Make that number equal
+		// the number of voters: drop any surplus routes, then fill up with this server's own address.
 		o.Routes = o.Routes[:min(len(o.Routes), r.Voters-1)]
 		self := c.Advertise
 		if self == "" {
@@ -63,11 +63,12 @@ func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
 	return err
 }
 
-// accounts returns the accounts of a server with a replica; nil for others. nats-server consumes
-// them, so each reload needs new ones.
+// accounts builds the NATS accounts that JetStream needs, or returns nil if this server does not run JetStream. nats-server
+// takes ownership of the account objects, so each reload needs fresh ones.
 //
-// Clients' requests for the stream are mapped to this server's streamGate. The stream's account exports only inbox subjects
-// back to clients, so a client cannot forge an event through a reply or deliver subject.
+// The stream has an account of its own, which clients reach only through a filtering proxy. Only messages to inboxes get
+// back out of that account. A client therefore cannot forge events by asking JetStream to send its answers to an event
+// subject.
 func (c *ServerConfig) accounts() ([]*server.Account, error) {
 	r := c.Replica
 	if r == nil {
@@ -88,7 +89,8 @@ func (c *ServerConfig) accounts() ([]*server.Account, error) {
 	return []*server.Account{clients, stream, server.NewAccount(r.systemAccount())}, err
 }
 
-// allowConsumers lets a reader of the whole mesh use consumers of the stream.
+// allowConsumers adds the permissions needed to read the stream through JetStream consumers. Use it only for clients that
+// may see all events.
 func (c *ServerConfig) allowConsumers(p *server.Permissions) *server.Permissions {
 	if c.Replica != nil {
 		p.Publish.Allow = append(p.Publish.Allow, c.gateSubject(gateAPI)+">")
@@ -127,6 +129,6 @@ func (s *Server) StopReplica() {
 func isRoutineJetStreamWarning(warning string) bool {
 	return slices.ContainsFunc([]string{
 		"Waiting for routing", "contact with a meta leader", "Metalayer blocking snapshot", "ealth check", "on catchup request", "store is closed", "system account not setup",
-		"Unknown account", // from a server that has another epoch, or that has the stream enabled
+		"Unknown account", // a peer uses a JetStream account that we lack, as during a change of voters or config
 	}, func(text string) bool { return strings.Contains(warning, text) })
 }

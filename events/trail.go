@@ -5,9 +5,9 @@ import "time"
 // maxOverlapEvents is how many confirmed events are sent again after a reconnection, at most.
 const maxOverlapEvents = 1024
 
-// resendWindow remembers the batches that a server confirmed shortly before its latest confirmation. They are sent again on
-// the next connection, because a dying server may confirm events without forwarding them. The window uses the time of
-// confirmation, not of recording, so that a burst's backlog is not resent as a whole whenever a connection breaks.
+// resendWindow remembers the last few batches that a connection has sent, so that the next connection can repeat them. A
+// dying server may confirm events without forwarding them. The window is measured by when batches were confirmed, not by
+// when events were recorded. Otherwise a large burst of events would be resent in full after every disconnect.
 type resendWindow struct {
 	span  time.Duration
 	marks []batchMark // oldest first
@@ -45,8 +45,9 @@ func (p *Publisher) resumeSeq() (next uint64) {
 	return next
 }
 
-// initialResumeSeq returns the seq to start from on the first connection of this process. The confirmation times of earlier
-// events are unknown, so it uses their recording times to find those within cfg.Overlap.
+// initialResumeSeq returns where to resume publishing after the agent has restarted. As after any reconnect, the last
+// cfg.Overlap of published events is repeated. When they were sent is not stored on disk, so the events' own timestamps are
+// used instead.
 func (p *Publisher) initialResumeSeq() uint64 {
 	next := p.cursor.seq + 1
 	if p.cursor.seq == 0 {

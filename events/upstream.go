@@ -41,10 +41,9 @@ type Upstream struct {
 // errNoServer is returned when no NATS server is known to connect to.
 var errNoServer = errors.New("no NATS server is known yet")
 
-// connect makes one connection, to this process's server if there is one. The connection
-// never reconnects by itself, because the client's buffer and server list would go stale.
-// It calls cancel when it breaks, and closes when ctx ends. Later errors from the server
-// go to refused.
+// connect opens one NATS connection, preferring the server in this process. Automatic reconnects are off, because the client
+// library's buffer and server list would go stale. The connection closes when ctx ends, and cancels ctx if it breaks.
+// Asynchronous errors, such as permission violations, are passed to onAsyncError.
 func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, host string, refused func(error)) (*nats.Conn, error) {
 	dialer := &ctxDialer{ctx: ctx, refuse: u.Refuse}
 	opts := []nats.Option{

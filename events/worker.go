@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// admitWorker admits a client whose certificate belongs to a worker. A worker may publish like a non-voting host, and cannot
-// read the stream.
+// admitWorker authenticates a worker, a host with limited trust, by its certificate. It may publish its own events, like any
+// host. It may subscribe only to the events configured for it, and cannot read the JetStream stream.
 func (a *clientAuth) admitWorker(c server.ClientAuthentication, state *tls.ConnectionState) bool {
 	if a.cfg.Worker == nil || len(state.PeerCertificates) == 0 {
 		return false
@@ -33,8 +33,9 @@ func (a *clientAuth) admitWorker(c server.ClientAuthentication, state *tls.Conne
 	return true
 }
 
-// WorkerRecords reports whether the named worker may have recorded e: the worker is e's source, and e is not reserved for a
-// leader or for another host.
+// WorkerRecords reports whether an event that a worker host has supplied is plausible. The worker must be named as its
+// source. It must also be an event that this host is allowed to publish, unlike a leader's decision or news about another
+// host.
 func WorkerRecords(host string, e Event) bool {
 	const mesh = "any"
 	subject := strings.Split(NATSSubject(mesh, e), ".")

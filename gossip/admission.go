@@ -42,12 +42,13 @@ func (e *ConflictError) Error() string {
 // It is called under memberlist's node lock: it takes no lock of memberlist or
 // serf and does not block.
 type admission struct {
-	name, mesh        string
-	self              netip.AddrPort
-	former            []netip.AddrPort // this host's earlier addresses; until formerUntil they cause no name conflict
-	formerUntil       time.Time
-	onConflict        func(addr string)
-	onRefusedExchange func([]*serf.Member) // receives the hosts in an exchange that is refused; may be nil
+	name, mesh  string
+	self        netip.AddrPort
+	former      []netip.AddrPort // this host's earlier addresses; until formerUntil they cause no name conflict
+	formerUntil time.Time
+	onConflict  func(addr string)
+	// onRefusedExchange receives another host's member list when this host refuses to merge that list. It may be nil.
+	onRefusedExchange func([]*serf.Member)
 }
 
 // NotifyMerge implements serf.MergeDelegate.

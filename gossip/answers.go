@@ -17,8 +17,8 @@ import (
 // that carries no message.
 const portProbeMsg = 0xF5
 
-// Answers probes the gossip port of another host by UDP or by TCP, and returns an error if the host does not answer in
-// time. memberlist itself falls back from one protocol to the other, so a host with one of them blocked looks healthy.
+// Answers checks that another host's gossip port is reachable over one protocol, UDP or TCP. It returns an error if no reply
+// arrives in time. memberlist's own probes fall back from UDP to TCP, so they do not reveal a blocked protocol.
 func (p *Pool) Answers(host string, udp bool, timeout time.Duration) error {
 	members := p.Members()
 	at := slices.IndexFunc(members, func(m Member) bool { return m.Name == host })
@@ -85,8 +85,8 @@ func (p *Pool) runInBackground(f func(*memberlist.Memberlist)) bool {
 	return true
 }
 
-// deafAfter is how long a host must receive no UDP packet to count as deaf. Other hosts probe it far more often than
-// that.
+// deafAfter is how long this host must receive no UDP packet before it assumes that incoming UDP is blocked. Other hosts
+// probe it far more often than that.
 const deafAfter = 10 * time.Second
 
 // Deaf reports whether gossip by UDP has not reached this host for a while.

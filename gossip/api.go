@@ -38,9 +38,8 @@ func (p *Pool) Tagged(tag string) []Member {
 // Size returns the number of members that have not left.
 func (p *Pool) Size() int { return int(p.table.hosts.Load()) }
 
-// Changed returns a channel that is closed at the next change of a member, of its tags, or
-// of the state bits of anyone's vitals. To miss no change, take the channel, read the
-// state, and then wait.
+// Changed returns a channel that is closed at the next change to the member list, to a member's tags, or to a host's health
+// flags (Vitals.Bits). To miss no change, get the channel first, then read the state, then wait.
 func (p *Pool) Changed() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,9 +102,9 @@ func (p *Pool) JoinState() (joined bool, err error) {
 	return false, p.joinErr
 }
 
-// Unmet returns the addresses that this host is still trying to join: its seeds, or the hosts saved in an earlier run. It
-// returns nil once this host has met another host since its start. Until then Members is incomplete, and before Run Members
-// is empty. Changed signals when to call Unmet again.
+// Unmet returns the addresses that this host is still trying to join: its seeds, or the hosts saved in an earlier run. While
+// any remain, the member list is incomplete. The result is nil once this host has reached another host. To wait for that,
+// use [Pool.Changed].
 func (p *Pool) Unmet() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,9 +124,9 @@ func (p *Pool) Conflict() error {
 	return nil
 }
 
-// Listed returns the member list from the last state exchange that this host refused. After a name conflict the list
-// includes the other host with this name, and the caller can ask the listed hosts about the conflict. None of them is in
-// Members.
+// Listed returns the last member list that this host received and refused to merge, for example because another host in it
+// has this host's name. The caller can ask the hosts in the list about such a conflict. They have not been added to
+// [Pool.Members].
 func (p *Pool) Listed() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -246,8 +245,8 @@ func (p *Pool) setJoining(on bool) {
 	}
 }
 
-// recordRefusedMembers stores the member list of a refused state exchange for Listed. It is called under memberlist's
-// lock.
+// recordRefusedMembers saves another host's member list after this host has refused to merge it. It is called under
+// memberlist's lock.
 func (p *Pool) recordRefusedMembers(hosts []*serf.Member) {
 	all := make([]serf.Member, 0, len(hosts))
 	for _, h := range hosts {

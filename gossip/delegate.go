@@ -76,10 +76,9 @@ func (d *delegate) receiveVitals(b []byte, relay bool) {
 	d.table.receive(batch, now, relay)
 }
 
-// GetBroadcasts returns the messages for the next packet. Notes and pending actions, which are rare, come before
-// vitals. All queued vitals that fit go into one message, so that they take only one slot in the receiver's hand-off
-// queue. Routine refreshes of gauges never cause a packet of their own; they only fill one that carries a probe, an
-// answer or a membership update.
+// GetBroadcasts returns the messages for the next gossip packet. Membership updates go first, then the pool's rare messages,
+// and host health records fill the rest. The records are batched into one message, because the receiver queues only a
+// limited number of messages. Routine health updates are only piggybacked on packets that are sent anyway.
 func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	empty := max(d.emptyPacketSpace.Load(), int64(limit))
 	d.emptyPacketSpace.Store(empty)
@@ -107,8 +106,8 @@ func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return out
 }
 
-// LocalState returns the state for a full exchange: serf's state with a length prefix, this host's notes, and the
-// vitals of all hosts.
+// LocalState returns the data for a push/pull sync with another host. It has three parts: serf's state with a length prefix,
+// the application messages that this host shares, and the health records of all hosts.
 func (d *delegate) LocalState(join bool) []byte {
 	state := d.serf.LocalState(join)
 	b := append([]byte{stateMarker}, binary.BigEndian.AppendUint32(nil, uint32(len(state)))...)

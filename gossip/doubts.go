@@ -14,8 +14,8 @@ const failureGraceStep = 5 * time.Second
 // that lacks CPU time misses answers and refutations, so it believes a new failure only if the failure lasts.
 type unconfirmedFailures map[string]time.Time
 
-// maskRecentFailures sets the status of members that failed less than grace ago back to alive. It returns those failures,
-// which are still unconfirmed.
+// maskRecentFailures hides new failures for a grace period. A member that failed within that period is marked as alive, in
+// place. The result holds the hidden failures.
 func (d unconfirmedFailures) maskRecentFailures(before []Member, members []serf.Member, grace time.Duration, at time.Time) unconfirmedFailures {
 	var remaining unconfirmedFailures
 	for i, m := range members {

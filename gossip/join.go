@@ -17,8 +17,8 @@ const (
 	maxHostsPerAttempt = 8 // maximum number of hosts that one join attempt contacts
 	resyncAfter        = time.Second
 	seedRetry          = 30 * time.Second // delay before retrying a seed that is not a member; jitter may double it
-	// After a change of address, seeds are retried at this shorter interval, fastSeedRetries times. If all hosts change
-	// their addresses at once, some find each other and miss the rest.
+	// After this host changes its address, its first retries of the seeds use a shorter interval. When all hosts change
+	// their addresses at once, the mesh can split into groups, and contacting the seeds merges them again.
 	fastSeedRetry   = 3 * time.Second
 	fastSeedRetries = 10
 )
@@ -27,9 +27,9 @@ const (
 // hosts for ever. Once joined, it periodically contacts a seed that is not a member, so that two separate parts of a
 // mesh merge. Serf itself retries failed hosts.
 //
-// When a host of a small mesh fails, the loop exchanges state with other members, because the host may in fact have left.
-// This host may have missed the leave message, or serf may have dropped it as outdated because an exchange overtook it
-// (hashicorp/serf#663). In a large mesh, or when short of CPU time, this host waits for the regular exchange instead.
+// A member that left on purpose looks failed if its leave message was lost, or if serf dropped the message as outdated
+// (hashicorp/serf#663). So after each failure the loop syncs state with other members, which may know of the leave. It skips
+// this extra sync in a large mesh and when short of CPU time.
 func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 	fastRetries := 0 // remaining retries at the short interval
 	if len(p.formerAddrs()) > 0 && len(known) > 0 {
@@ -48,7 +48,7 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 			p.resyncWithMembers(ctx)
 		}
 
-		// This host is in the mesh. Wait until the next seed is due, and resync after each failure of a member.
+		// This host is in the mesh. Wait before trying the seeds again, and meanwhile resync whenever a member fails.
 		attempt = 0
 		after := seedRetry * time.Duration(p.cfg.Slowdown())
 		moved := fastRetries > 0
@@ -70,14 +70,16 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 			p.join(ctx, strangers[:1])
 		}
 		if moved && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {
-			// A host that knows another host's old address refuses the new address until the old one has been dead for
-			// some time. By then gossip has stopped repeating the new address, so exchange state.
+			// Sync state to learn the new addresses of other hosts. Their announcements may have been ignored: memberlist
+			// accepts a host's new address only some time after declaring the host dead, and gossip stops repeating it
+			// before then.
 			p.exchangeState(ctx, maxHostsPerAttempt)
 		}
 	}
 }
 
-// sleepUntilInvited waits for d. If an address arrives on Config.Invitations first, it joins that member.
+// sleepUntilInvited waits before the next join attempt. If a member's address arrives on Config.Invitations meanwhile, it
+// joins that member at once.
 func sleepUntilInvited(ctx context.Context, p *Pool, d time.Duration) {
 	select {
 	case <-ctx.Done():
@@ -87,8 +89,9 @@ func sleepUntilInvited(ctx context.Context, p *Pool, d time.Duration) {
 	}
 }
 
-// joinInvitingMember joins a member from Config.Invitations, unless that member is already alive. Invitations also matter
-// to a host that is not alone: hosts that return together with a retired key find only each other.
+// joinInvitingMember joins the member at an address from Config.Invitations, unless it is already listed as alive. This is
+// needed even if this host has other peers. For example, hosts that were down during a key rotation can at first reach only
+// each other.
 func joinInvitingMember(ctx context.Context, p *Pool, at netip.AddrPort) {
 	if !slices.ContainsFunc(p.Members(), func(m Member) bool {
 		return m.Status == StatusAlive && m.Addr == at.Addr().String() && m.Port == int(at.Port())
@@ -131,7 +134,7 @@ const (
 	hostFailed                    // a member has failed since the last wait began
 )
 
-// waitWhileInMesh waits until this host is alone, until a member fails, or for timer.
+// waitWhileInMesh blocks until no other live member is left, a member fails, or the timer fires.
 func (p *Pool) waitWhileInMesh(ctx context.Context, timer <-chan time.Time) joinLoopWakeReason {
 	for {
 		changed := p.Changed()

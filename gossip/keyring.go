@@ -17,13 +17,15 @@ type Keyring struct {
 	ring *memberlist.Keyring
 }
 
-// NewKeyring returns a Keyring that encrypts with primary, and also accepts other. other may be empty.
+// NewKeyring returns a Keyring that encrypts with the primary key and decrypts with either key. The secondary key is
+// optional.
 func NewKeyring(primary, other []byte) (*Keyring, error) {
 	k := &Keyring{ring: &memberlist.Keyring{}}
 	return k, k.Set(primary, other)
 }
 
-// Set makes the pool send with primary, and accept only primary and other. other may be empty.
+// Set replaces the keys. The pool then encrypts with the primary key and decrypts with either key. The secondary key is
+// optional.
 func (k *Keyring) Set(primary, other []byte) error {
 	err := memberlist.ValidateKey(primary)
 	if len(other) > 0 {

@@ -22,8 +22,8 @@ const (
 // at debug level, because Pool.Answers detects the same problem.
 const udpFailed = "UDP probes failed"
 
-// noLeave is part of serf's warning at each stop of an agent. It is logged at debug level, because the host stays a
-// member on purpose.
+// noLeave identifies a warning that serf logs whenever an agent stops. The warning is lowered to debug level, because a
+// stopped agent is meant to stay a member.
 const noLeave = "Shutdown without a Leave"
 
 // logBridge converts the "[LEVEL] component: text" lines of serf and memberlist into slog records. It lowers each level
@@ -62,7 +62,7 @@ func (b *logBridge) Write(line []byte) (int, error) {
 // shouldLog reports whether a line has not been logged within repeatAfter, and records it as logged.
 func (b *logBridge) shouldLog(text string, now time.Time) bool {
 	if i := strings.LastIndexByte(text, ':'); i >= 0 && strings.Contains(text[:i], " from=") {
-		text = text[:i] // ignore the port: a host with a retired key uses a new one each time
+		text = text[:i] // drop the source port, which differs between otherwise identical lines
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

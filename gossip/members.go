@@ -49,9 +49,9 @@ func Find(members []Member, name string) (Member, bool) {
 	return members[i], true
 }
 
-// reconcileMembers converts serf's member list into the pool's, sorted by name. It keeps Since from before for each host whose
-// status is unchanged, and reports whether anything differs from before. It is pure, and its result is right however
-// many events were missed.
+// reconcileMembers converts serf's member list into the pool's, sorted by name, and reports whether it differs from the
+// previous list. A host whose status is unchanged keeps its Since timestamp. The function is pure and compares whole lists,
+// so missed events do not matter.
 func reconcileMembers(before []Member, now []serf.Member, at time.Time) (after []Member, changed bool) {
 	places := make(map[string]int, len(before))
 	for i, m := range before {

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// giveUpNameTimeout limits how long a moving host waits for the announcement that frees its name for a new address.
+	// giveUpNameTimeout limits the wait for the leave message that a host sends before it changes its IP address. The
+	// message lets other hosts accept the same name from the new address.
 	giveUpNameTimeout = 2 * time.Second
 	// rejoinTimeout limits how long a host that has changed its address keeps its old member list while it rejoins. Other
 	// hosts refuse it for 10 s if they have declared it dead.
@@ -27,10 +28,9 @@ const (
 	maxFormerAddrs = 16
 )
 
-// Move changes the IP address at which others reach this host; the port stays. Neither
-// serf nor memberlist can change the address of a live host, so Run restarts serf. Until
-// the new instance has joined a host, Members keeps its old content, with the new address.
-// The others see this host as failed for about a second.
+// Move changes the IP address at which others reach this host; the port stays. Serf cannot do that while running, so it is
+// restarted, and other hosts see this one as failed for about a second. Until the host has rejoined, [Pool.Members] returns
+// the last known list, in which only this host's address is updated.
 func (p *Pool) Move(ip string) {
 	select {
 	case <-p.moveTo:

@@ -21,10 +21,9 @@ const (
 
 // DialAddressTimeout opens a stream, with later deadlines if this host lacks CPU time or the mesh is large.
 //
-// memberlist's timeouts are fixed, but it suspects a host only after a last probe over TCP has failed. Longer deadlines
-// therefore keep a host that lacks CPU time from raising false suspicions, whose gossip and refutations would load the mesh
-// further. In a large mesh each suspicion costs thousands of packets, so every host waits longer for an answer once it is
-// connected: a host whose kernel accepts connections is slow, but not lost.
+// The purpose is to avoid suspecting hosts that are only slow. Each false suspicion causes more gossip: thousands of packets
+// in a large mesh. memberlist suspects a host only after a final TCP probe has failed. Its timeouts cannot be reconfigured
+// while it runs, so they are extended here, on the connection.
 func (s *hookedTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	extra := time.Duration(s.slowdown()-1) * extraTimeoutPerSlowdown
 	if timeout = min(timeout, maxDialTimeout); extra > 0 {

@@ -56,8 +56,8 @@ func (f *peerFile) load() ([]netip.AddrPort, error) {
 	return f.last, nil
 }
 
-// save writes the addresses of the other hosts that have not left. If there are none, it keeps the saved addresses
-// except those of hosts that left, because a host that is cut off needs them to rejoin.
+// save writes the addresses of the other members to the file, omitting hosts that have left. If no other member is known,
+// this host may be cut off and need the old addresses to rejoin. In that case save only removes the hosts that have left.
 func (f *peerFile) save(members []Member, self string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -25,19 +25,19 @@ const (
 	pendingHeader  = 2 + 8
 	pendingSize    = 8 + 2
 
-	// MaxPending bounds the pending actions of one host. Only the first ones are announced.
+	// MaxPending is the maximum number of pending actions that a host gossips to other hosts. Any further ones are omitted.
 	MaxPending = 512
 	// maxPerMessage bounds the actions in one message, so that it fits into a packet.
 	maxPerMessage = 32
 	// PendingFor is how long a pending action is remembered.
 	PendingFor = time.Minute
 
-	// maxPendingNames bounds the names that are remembered, and MaxPendingHosts the hosts for each name.
-	// Callers only need to know whether there are few or many.
+	// maxPendingNames limits how many different actions this host tracks. MaxPendingHosts limits how many hosts it tracks
+	// per action; callers only need to know whether there are few or many.
 	maxPendingNames = 1024
 	MaxPendingHosts = 16
-	// relayAfter is the minimum time by which an announcement must be newer than the recorded one for this host to relay it.
-	// Ages are rounded on the wire, so an announcement that comes back through another host can look slightly newer.
+	// relayAfter keeps announcements from circulating for ever. An announcement is relayed only if it is at least this much
+	// newer than the stored one. The margin is needed because rounding can make a duplicate look slightly newer.
 	relayAfter = 2 * time.Second
 )
 
@@ -74,9 +74,9 @@ func (p *Pool) PendingHosts(name string) int {
 	return all
 }
 
-// Queue returns how many other hosts announced the same pending action within the given
-// time, and how many of them come before this host. The order is the same on all hosts, so
-// they can act one after another. PendingFor bounds the time and MaxPendingHosts the count.
+// Queue counts the other hosts that are waiting to take the same action. It also returns how many of them are ahead of this
+// host. All hosts use the same order, so they can take turns. It ignores announcements older than maxAge, which should not
+// exceed PendingFor. The counts stop at MaxPendingHosts.
 func (p *Pool) Queue(name string, within time.Duration) (all, before int) {
 	hosts := p.table.pending.hostsAnnouncing(hostHash(name), time.Now().Add(-within))
 	if len(hosts) == 0 {
@@ -93,7 +93,7 @@ func (p *Pool) Queue(name string, within time.Duration) (all, before int) {
 	return all, before
 }
 
-// hostsAnnouncing returns the hashes of the hosts that have announced an action after since.
+// hostsAnnouncing returns the hashes of the hosts that have announced the action after the cutoff time.
 func (pending *pendingActions) hostsAnnouncing(name uint64, since time.Time) (hosts []uint64) {
 	pending.mu.Lock()
 	defer pending.mu.Unlock()
@@ -147,8 +147,9 @@ func (pending *pendingActions) record(host uint64, list []pendingAction, now tim
 	return anyNew
 }
 
-// evictForHost frees an entry in hosts for host, and reports whether it did. It drops an expired entry, or else the host
-// with the highest hash, so that all hosts remember the same subset.
+// evictForHost frees a slot in a full map for a new host, and reports whether it succeeded. It evicts an expired entry if
+// there is one. Otherwise the hosts with the lowest hashes win. That rule does not depend on the order of messages, so all
+// members keep the same entries.
 func evictForHost(hosts map[uint64]time.Time, host uint64, now time.Time) bool {
 	last := host
 	for h, at := range hosts {
@@ -212,8 +213,8 @@ func (c *pendingBroadcast) Message() []byte {
 
 func (c *pendingBroadcast) Finished() {}
 
-// Name identifies the broadcast in the queue. A newer announcement replaces an older one of the same action, in any
-// phase, but not the host's other announcements.
+// Name returns the key of the broadcast in the queue: the host and the first action in the message. A newer announcement
+// with the same key replaces the queued one.
 func (c *pendingBroadcast) Name() string {
 	return strconv.FormatUint(c.host, 36) + "/" + strconv.FormatUint(c.firstActionHash(), 36)
 }

@@ -2,32 +2,33 @@ package gossip
 
 import "time"
 
-// A phase is a small number that a host announces for a named action. It replaces the phase that the host announced earlier
-// for that name. A phase is sent in a pending-action message, in the lowest bits of the name's hash, so that hosts of all
-// releases relay it.
+// Hosts that take turns at an action tell each other how far they have got with it. This progress is a small number, the
+// phase; a host's new phase replaces its previous one. Older releases would not relay a new message type. So phases reuse
+// the pending-action message, and are encoded in the lowest bits of the action's hash.
 
-// phaseCount is the number of phases that a name can have.
+// phaseCount is the number of progress values (phases) that a host can announce for an action.
 const phaseCount = 8
 
-// HostPhase is the last phase that another host has announced for a name.
+// HostPhase is the progress that another host last announced for an action.
 type HostPhase struct {
 	Host   string
 	Phase  uint8
-	Before bool // the host's turn comes before this host's, in the order that Pool.Queue uses
+	Before bool // true if Host takes its turn at the action before the local host
 }
 
-// phaseHash returns the hash of name with phase in its lowest bits. The "#" prefix avoids a collision with a pending action
-// of the same name.
+// phaseHash returns the hash of an action's name, with the phase number in its lowest bits. The "#" prefix keeps it distinct
+// from the hash that announces the action as pending.
 func phaseHash(name string, phase uint8) uint64 {
 	return hostHash("#"+name)&^(phaseCount-1) | uint64(phase%phaseCount)
 }
 
-// AnnouncePhase announces this host's phase for a name. Repeat the call for as long as the phase lasts.
+// AnnouncePhase gossips how far this host has got with an action. The caller defines the phase numbers, from 0 to 7.
+// Announcements expire, so repeat the call while the phase lasts.
 func (p *Pool) AnnouncePhase(name string, phase uint8) {
 	p.table.pending.queue.QueueBroadcast(&pendingBroadcast{p.table.self, []pendingAction{{phaseHash(name, phase), time.Now()}}})
 }
 
-// Phases returns the phases that other hosts have announced for a name within the given time. It returns at most
+// Phases returns how far other hosts have got with an action, ignoring announcements older than maxAge. It returns at most
 // MaxPendingHosts hosts for each phase.
 func (p *Pool) Phases(name string, within time.Duration) (list []HostPhase) {
 	byHost := p.table.pending.phasesByHost(phaseHash(name, 0), time.Now().Add(-within))
@@ -43,7 +44,8 @@ func (p *Pool) Phases(name string, within time.Duration) (list []HostPhase) {
 	return list
 }
 
-// phasesByHost returns the phase of each host that has announced one after since. first is the name's hash in phase 0.
+// phasesByHost returns the progress that each host has announced for an action after the cutoff time. The phase bits of
+// actionHash must be zero.
 func (pending *pendingActions) phasesByHost(first uint64, since time.Time) (byHost map[uint64]uint8) {
 	pending.mu.Lock()
 	defer pending.mu.Unlock()
@@ -61,8 +63,8 @@ func (pending *pendingActions) phasesByHost(first uint64, since time.Time) (byHo
 	return byHost
 }
 
-// dropEarlierPhases drops the host's earlier phases for the same name, and reports whether x is its latest phase. An
-// action without phases is always the latest. The caller holds mu.
+// dropEarlierPhases deletes a host's outdated progress announcements for an action when another one arrives. It returns
+// false if the one that arrived is itself outdated. The caller holds mu.
 func (pending *pendingActions) dropEarlierPhases(host uint64, x pendingAction) (latest bool) {
 	for difference := uint64(1); difference < phaseCount; difference++ {
 		other := pending.announced[x.name^difference]

@@ -1,6 +1,6 @@
-// Package gossip tracks the members of a mesh, their liveness and their vitals. It wraps serf, which alone decides
-// membership, and carries vitals in the same pool. Gossip is only a hint and never authoritative, because any holder of
-// the key can forge it.
+// Package gossip tracks which hosts are in a mesh, whether they are alive, and how healthy they are. Serf decides
+// membership. This package adds each host's health report (Vitals) to serf's packets. Gossip is only a hint, never
+// authoritative, because anyone with the shared encryption key can forge it.
 package gossip
 
 import (
@@ -56,10 +56,10 @@ type Pool struct {
 	refreshMu       sync.Mutex          // serializes refreshMembers; held while serf's member list is read
 	unconfirmed     unconfirmedFailures // guarded by refreshMu
 
-	mu            sync.Mutex // guards the fields below; never held during a call
+	mu            sync.Mutex // guards the fields below; never held while calling serf or a callback
 	self          netip.AddrPort
 	former        []netip.AddrPort // addresses that this host advertised earlier
-	previousPeers []netip.AddrPort // the other hosts' addresses before the last start or move
+	previousPeers []netip.AddrPort // addresses of other hosts that were known when serf was last started
 	membersFrozen bool             // the member list is frozen during a change of address; see Move
 	serf          *serf.Serf       // nil unless Run is running
 	tags          map[string]string
@@ -68,10 +68,10 @@ type Pool struct {
 	changed       chan struct{}
 	left          bool
 	joining       bool     // an attempt to join is under way
-	unmet         []string // addresses of the seeds or saved hosts; nil after a successful join
+	unmet         []string // addresses through which this host is trying to join; nil once it has joined
 	joinErr       error
 	conflicts     conflictTracker
-	listed        []Member // the member list of the last refused exchange
+	listed        []Member // the last member list from another host that this host refused to merge
 }
 
 // New validates the config and binds the port. It starts no goroutine. A Pool that is never run must be closed.
@@ -116,7 +116,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	}
 	for {
 		to, err := p.runSerf(ctx, known)
-		if p.hasLeft() { // a host that left during the move must not join again
+		if p.hasLeft() { // do not rejoin if Leave was called during the address change
 			<-ctx.Done()
 		}
 		if err != nil || ctx.Err() != nil {
@@ -218,8 +218,8 @@ func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.
 	mc := p.cfg.memberlistConfig()
 	transport := &hookedTransport{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown, hosts: p.Size}
 
-	// Each probe calls one of two hooks on its own goroutine: NotifyPingComplete or DisableTcpPingsForNode. A host that
-	// lacks CPU time sleeps in both, and so probes less often.
+	// Probe less often while this host lacks CPU time. The probe interval cannot be changed at run time, so sleep inside the
+	// probe instead. Every probe calls either NotifyPingComplete or DisableTcpPingsForNode, and both hooks use delayProbe.
 	delayProbe := func() {
 		if slowdown := p.cfg.Slowdown(); slowdown > 1 {
 			sleep.For(ctx, time.Duration(slowdown)*mc.ProbeInterval)
@@ -247,8 +247,8 @@ func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.
 	sc.EventBuffer, sc.QueryBuffer = 16, 16 // kept small: the buffers are unused, but sent in every state exchange
 	sc.Merge = &admission{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(), formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers}
 
-	// Serf's snapshot file is not used. peerFile finds the mesh again, the first exchange updates serf's clock, and the
-	// snapshot's 500 ms ticker would wake an idle host needlessly.
+	// Serf's snapshot file stays disabled, because its 500 ms ticker would keep waking an idle host. Nothing in it is
+	// needed: peerFile saves the addresses for rejoining, and serf's Lamport clock catches up at the first state sync.
 	s, err := serf.Create(sc)
 	if err != nil {
 		return nil, err
@@ -271,8 +271,9 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	}
 	mc.ProbeInterval, mc.ProbeTimeout = t.ProbeInterval, t.ProbeTimeout
 	mc.GossipInterval, mc.PushPullInterval = t.GossipInterval, t.PushPullInterval
-	// An unconfirmed suspicion ends after 3 times the minimum timeout, not 6 times. A failure is then detected in time
-	// even if few hosts are left to confirm it.
+	// Spread updates more reliably and detect failures sooner than by default. RetransmitMult is raised so that updates
+	// reach every host. SuspicionMaxTimeoutMult is halved so that a suspect is declared dead in time, even if few hosts are
+	// left to confirm it.
 	mc.RetransmitMult = urgentMult
 	mc.SuspicionMaxTimeoutMult = 3
 	mc.DeadNodeReclaimTime = 10 * time.Second // after this, a dead host's name may be used at a new address

@@ -9,19 +9,22 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Notes are a few small messages that every host must receive, such as a freeze of automatic actions. The pool's user
-// interprets and verifies them. A host relays a note only after that user has passed the note to Share.
+// Shared messages are a few small application messages that every host must receive, such as a freeze of automatic actions.
+// This package treats them as opaque bytes and does not relay them by itself. The application verifies a received message,
+// and then passes it on with [Pool.Share].
 
 const (
-	// MaxNote is the maximum size of one note in bytes, so that a note fits into a packet together with other messages.
+	// MaxNote is the maximum size in bytes of an application message passed to [Pool.Share]. It leaves space in the packet
+	// for other gossip.
 	MaxNote = 1100
-	// maxNotes bounds the total size of another host's notes, in bytes.
+	// maxNotes limits the total bytes of application messages accepted from another host in one state sync.
 	maxNotes = 256 << 10
 
 	noteMsg = 0xF3
 )
 
-// noteStore holds this host's notes and their broadcast queue. No other lock is taken while its lock is held.
+// noteStore holds the application messages that this host gossips to all others, and their broadcast queue. No other lock is
+// taken while its lock is held.
 type noteStore struct {
 	mu     sync.Mutex
 	own    [][]byte
@@ -29,8 +32,8 @@ type noteStore struct {
 	queue  *broadcastQueue
 }
 
-// Share replaces this host's notes with list. They are included in every state exchange from now on, and new ones are
-// broadcast at once. Notes longer than MaxNote are dropped.
+// Share replaces the set of application messages that this host gossips to all others. New messages are broadcast at once,
+// and the whole set is sent in every state sync. Messages longer than MaxNote are dropped.
 func (p *Pool) Share(list [][]byte) {
 	n := &p.table.notes
 	list = slices.DeleteFunc(slices.Clone(list), func(b []byte) bool { return len(b) > MaxNote })
@@ -45,9 +48,8 @@ func (p *Pool) Share(list [][]byte) {
 	}
 }
 
-// OnNote sets the callback for notes from other hosts; call it before Run. A note may
-// arrive many times, and any holder of the gossip key can forge one. The callback must not
-// block.
+// OnNote sets the callback for application messages that other hosts gossip; call it before Run. A message may arrive many
+// times, and anyone with the gossip key can forge one. The callback must not block.
 func (p *Pool) OnNote(heard func([]byte)) {
 	n := &p.table.notes
 	n.mu.Lock()
@@ -64,8 +66,8 @@ func (n *noteStore) deliver(b []byte) {
 	}
 }
 
-// appendAll appends this host's notes to b for a state exchange: the total length, and then each note with its own
-// length.
+// appendAll encodes this host's shared messages for a state sync and appends them to b. The total length comes first, then
+// each message with a length prefix.
 func (n *noteStore) appendAll(b []byte) []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,8 +79,8 @@ func (n *noteStore) appendAll(b []byte) []byte {
 	return append(b, all...)
 }
 
-// decodeAndDeliverNotes delivers the notes at the beginning of b to the callback, and returns the remaining bytes. ok is false if b
-// is truncated. The input is untrusted, so every length is checked.
+// decodeAndDeliverNotes decodes the shared messages at the start of b, passes each to the callback, and returns the
+// remaining bytes. It returns false if a length is invalid; the input is untrusted.
 func (n *noteStore) decodeAndDeliverNotes(b []byte) (rest []byte, ok bool) {
 	if len(b) < 4 {
 		return nil, false
@@ -99,13 +101,13 @@ func (n *noteStore) decodeAndDeliverNotes(b []byte) (rest []byte, ok bool) {
 	return rest, len(list) == 0
 }
 
-// noteBroadcast is a queued broadcast of one note.
+// noteBroadcast is one application message in the broadcast queue.
 type noteBroadcast struct{ message []byte }
 
 func (c *noteBroadcast) Message() []byte { return c.message }
 func (c *noteBroadcast) Finished()       {}
 
-// Name identifies the note in the queue, so that the same note is not queued twice.
+// Name returns the content as the key in the queue, so that the same message is not queued twice.
 func (c *noteBroadcast) Name() string { return strconv.Quote(string(c.message)) }
 
 func (c *noteBroadcast) Invalidates(other memberlist.Broadcast) bool {

@@ -8,18 +8,18 @@ import (
 )
 
 const (
-	// forgetAfter is how long the vitals of a host that is gone are kept and passed on. It is twice the age at which
-	// vitals count as Unknown in a mesh of any size.
+	// forgetAfter is how long a host's health record is kept and relayed after its last update. Even in the largest mesh,
+	// the record counts as Unknown after half this time.
 	forgetAfter = time.Hour
 	// maxRecords limits the records that a holder of the gossip key can make a host store.
 	maxRecords = 1 << 16
-	// These are the retransmit multipliers. With memberlist's default of 4, one membership change in 300 misses some
-	// host in a mesh of five until the next exchange; with 6, none of 600 did. Routine refreshes of vitals use 4,
-	// because another refresh soon follows.
+	// These multipliers set how often a broadcast is retransmitted. Urgent updates use 6, because memberlist's default of 4
+	// was too low: in a five-host test, 1 update in 300 did not reach all hosts. With 6, all 600 did. Routine updates keep
+	// the default, because the next one follows soon.
 	urgentMult, routineMult = 6, 4
-	// probedByAll is the largest mesh size at which the answers to probes alone keep all vitals fresh. At 750 ms per probe,
-	// a host probes each of the 6 others at least once in two passes, or 9 s, and gets its vitals in the answer. Even a
-	// record that was 5 s old when it arrived stays fresh until then.
+	// probedByAll is the largest mesh that needs no routine broadcasts of health records, because probe replies carry the
+	// records often enough. With 7 hosts, each host probes every other one at least every 9 s. The record in a reply is at
+	// most 5 s old. Its age thus stays below the 15 s at which it would be stale.
 	probedByAll = 7
 	// SmallMesh is the largest mesh in which a host does extra work for each host that joins or
 	// fails. In a larger one that work would grow with the square of the size.
@@ -31,7 +31,7 @@ const (
 type vitalsTable struct {
 	self  uint64
 	hosts atomic.Int64 // number of hosts in the mesh; determines how often a message is retransmitted
-	// onStateChange is called, without the lock, when the state bits of a host change.
+	// onStateChange is called when a host's health flags (Vitals.Bits) change. The lock is not held.
 	onStateChange func()
 
 	mu        sync.Mutex
@@ -57,8 +57,8 @@ func newVitalsTable(name string, transition func()) *vitalsTable {
 	return t
 }
 
-// publish stores v as this host's newest vitals. It broadcasts them if the state bits have changed, or if a refresh is
-// due.
+// publish stores this host's newest health report. It broadcasts the report if the health flags (Vitals.Bits) have changed,
+// or if the refresh interval has passed.
 func (t *vitalsTable) publish(v Vitals, now time.Time) {
 	t.mu.Lock()
 	changed := !t.published || t.own.bits != v.Bits
@@ -95,8 +95,8 @@ func (t *vitalsTable) rebroadcastOwnVitals() {
 	}
 }
 
-// receive merges vitals records from another host. With relay, it passes on every newer record. Without relay it passes
-// on only changes of state bits, because the sender of a full state exchange has already spread the rest.
+// receive merges health records from another host. A record that changes a host's health flags is always relayed. Other new
+// records are relayed only if relayAll is true. It is false for a full state sync, whose sender has already broadcast them.
 func (t *vitalsTable) receive(batch []entry, now time.Time, relay bool) {
 	transition := false
 	for _, e := range batch {
@@ -111,8 +111,8 @@ func (t *vitalsTable) receive(batch []entry, now time.Time, relay bool) {
 	}
 }
 
-// mergeReceivedRecord merges one record. It returns the entry to relay, or a zero entry, and reports whether the state bits of a
-// host have changed.
+// mergeReceivedRecord merges one health record into the table. It returns the entry to relay, or a zero entry. It also
+// reports whether the host's health flags (Vitals.Bits) have changed.
 func (t *vitalsTable) mergeReceivedRecord(e entry, now time.Time) (update entry, changed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -203,8 +203,8 @@ func (t *vitalsTable) appendOwnRecord(b []byte, now time.Time) []byte {
 	return b
 }
 
-// appendQueued appends waiting records to b, changes of state first, while they
-// fit into limit bytes. It appends refreshes of gauges only if refreshes is set.
+// appendQueued appends up to maxBytes of queued health records to b. Urgent records come first. Routine ones follow only if
+// includeRoutine is true.
 func (t *vitalsTable) appendQueued(b []byte, limit int, refreshes bool) []byte {
 	now, end := time.Now(), len(b)+limit
 	if b = t.urgent.appendTo(b, limit/recordSize, now); refreshes {
@@ -213,8 +213,8 @@ func (t *vitalsTable) appendQueued(b []byte, limit int, refreshes bool) []byte {
 	return b
 }
 
-// enqueue queues e for broadcast. It drops a routine refresh in a mesh so small that probe answers carry it to every host
-// anyway.
+// enqueue queues a health record for broadcast. A very small mesh queues only urgent records, because probe replies deliver
+// the others often enough.
 func (t *vitalsTable) enqueue(e entry, urgent bool) {
 	switch {
 	case urgent:

@@ -16,7 +16,7 @@ import (
 
 const (
 	maxPacket  = 64 << 10
-	maxStreams = 256 // limit of concurrent incoming TCP streams; memberlist allows 128 exchanges
+	maxStreams = 256 // maximum number of concurrent incoming TCP connections
 	recvBuffer = 2 << 20
 
 	// maxPacketPayload is the maximum packet payload. It avoids fragmentation in a VPN with an MTU of 1280, because

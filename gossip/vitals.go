@@ -26,11 +26,11 @@ type Vitals struct {
 // Freshness classifies vitals by age.
 type Freshness string
 
-// The degrees of freshness, by the age of a record in refresh intervals.
+// The values of Freshness. The age limits are multiples of RefreshInterval.
 const (
-	Fresh   Freshness = "fresh"   // at most 3 intervals old
-	Stale   Freshness = "stale"   // at most 6 refresh intervals old
-	Unknown Freshness = "unknown" // more than 6 intervals old, never received, or from a host that is not alive
+	Fresh   Freshness = "fresh"   // at most 3 times RefreshInterval old
+	Stale   Freshness = "stale"   // at most 6 times RefreshInterval old
+	Unknown Freshness = "unknown" // older than Stale allows, never received, or from a host that is not alive
 )
 
 func freshness(age, interval time.Duration) Freshness {
@@ -46,8 +46,9 @@ func freshness(age, interval time.Duration) Freshness {
 // SampleInterval is how often a host measures its own vitals.
 const SampleInterval = 5 * time.Second
 
-// RefreshInterval returns how often each host gossips its gauges in a mesh of n hosts. Up to 100 hosts it is 5 s. Above
-// that it grows, up to 5 minutes, so that the mesh stays at 20 records a second, which probes can carry.
+// RefreshInterval returns how often each host gossips its resource usage in a mesh of n hosts. It is 5 s for up to 100
+// hosts, and then grows to at most 5 minutes. This holds the whole mesh at 20 updates a second, few enough to piggyback on
+// liveness probes.
 func RefreshInterval(n int) time.Duration {
 	return min(max(SampleInterval, time.Duration(n)*time.Second/20), 5*time.Minute)
 }

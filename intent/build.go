@@ -10,7 +10,8 @@ import (
 // name of the result; its default is the name of the app. apply removes Build, so the mesh never
 // stores it.
 //
-// The strings of a Build hold no placeholders. Both "${" and LiteralOpen reach the builder as "${".
+// Placeholders are not expanded in the strings of a Build. Text such as "${VERSION}" reaches the builder as it is. An
+// escaped "${" is unescaped first.
 type Build struct {
 	Context    string            `json:"context"`              // a local directory, or the URL of a repository or a tar; default "."
 	Dockerfile string            `json:"dockerfile,omitempty"` // relative to Context; default: the builder's

@@ -78,7 +78,7 @@ func (a App) WithDefaults() App {
 	})
 
 	if a.Restart.On == RestartOnExit || a.Restart.On == RestartOnFailure && (a.Once || a.Schedule != "") {
-		a.Restart.On = "" // the default for this kind of app; writing it out must not change the version
+		a.Restart.On = "" // drop an explicit default, so that it does not change the app's version hash
 	}
 	a.Files = normalizeFiles(a.Files)
 
@@ -103,8 +103,8 @@ func (a App) WithDefaults() App {
 	return a
 }
 
-// withDefaults fills in the defaults of a check. A smoke check runs once after a
-// rollout, so it gets only a timeout.
+// withDefaults fills in the defaults of a check. A smoke check is not periodic, so it needs no interval or failure
+// threshold. Only its timeout is set.
 func (c Check) withDefaults(onlyPort string) Check {
 	setDefault(&c.Timeout, Second)
 	if c.Type == CheckSmoke {

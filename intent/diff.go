@@ -18,7 +18,7 @@ const (
 	ChangeApp    = "app"
 	ChangeReflex = "reflex"
 	ChangeSense  = "sense"
-	ChangeLive   = "live" // a live program; appears in the list of changes of a snapshot restore
+	ChangeLive   = "live" // a program that generates declarations; listed when a snapshot is restored
 
 	ChangeBackupTarget = "backup_target"
 	ChangeNotify       = "notify"
@@ -42,9 +42,8 @@ type FieldChange struct {
 	To   any    `json:"to"`
 }
 
-// Diff lists the changes from old to new: apps, reflexes, senses, backup targets, notifies and hosts,
-// each by name, and the ingress. Both sides are compared with their defaults filled, so that writing a default
-// out changes nothing.
+// Diff lists the declarations that were added, changed or removed. Declarations are matched by kind and name. Defaults are
+// filled in on both sides first, so spelling out a default is not a change.
 func Diff(old, new Intents) []Change {
 	changes := []Change{}
 	for _, k := range kinds {
@@ -53,8 +52,8 @@ func Diff(old, new Intents) []Change {
 	return changes
 }
 
-// diffDeclarationsByName compares two lists of declarations by name. An added item is compared with the result of blank, so that
-// only the settings that differ from the defaults are shown.
+// diffDeclarationsByName compares two lists of declarations by name. For an added declaration it lists only the settings
+// that differ from the defaults, which the defaultsFor callback supplies.
 func diffDeclarationsByName[T any](kind string, old, new []T, name func(T) string, blank func(T) T) []Change {
 	was, is := make(map[string]T), make(map[string]T)
 	for _, v := range old {

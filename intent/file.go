@@ -68,11 +68,12 @@ func (f File) Secrets() (names []string) {
 	return names
 }
 
-// LocalSource reports whether the Source of a File or a Volume is a path that apply has yet to pack.
+// LocalSource reports whether a File.Source or Volume.Source is still a local path. "ganglion apply" uploads such a path and
+// replaces it with a digest.
 func LocalSource(source string) bool { return source != "" && !strings.HasPrefix(source, "sha256:") }
 
-// SourcePin returns the key under which a live program's pinned (uploaded in advance) File.Source or Volume.Source is
-// recorded; see Mesh.PinSource.
+// SourcePin returns the lookup key for a local path that was uploaded in advance with Mesh.PinSource. A live program runs on
+// the leader and cannot read the client's files, so it finds the upload under this key.
 func SourcePin(source string) string { return "source " + source }
 
 // Sources returns the Source fields of the app's files and volumes, sorted and without duplicates.
@@ -95,9 +96,9 @@ func (a App) eachSource(found func(field, source string)) {
 	}
 }
 
-// WithSources returns a copy of the app in which each local Source is replaced by the result of pack. pack's argument
-// directory is true if the source must be a directory, which is the case for a volume that does not set Volume.File. An
-// error begins with the path of the field.
+// WithSources returns a copy of the app with the local source paths of its files and volumes replaced. The callback receives
+// each path and returns its replacement. The callback's second argument is true if the path must be a directory, as for any
+// volume without Volume.File. Errors are prefixed with the field path.
 func (a App) WithSources(pack func(source string, directory bool) (string, error)) (_ App, err error) {
 	a.Files, a.Volumes = maps.Clone(a.Files), maps.Clone(a.Volumes)
 	for _, key := range sortedKeys(a.Files) {

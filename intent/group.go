@@ -39,8 +39,8 @@ func (a App) Partners() []string {
 	return slices.Compact(apps)
 }
 
-// Grouped reports whether the app's own declaration ties all its copies to one host. Even if it does not, the app is in a
-// group if another app names it as a partner.
+// Grouped reports whether the app declares a setting that keeps all its copies on one host: a shared volume, a shared
+// network namespace, or place.with. It does not detect that another app asks to be placed with this one.
 func (a App) Grouped() bool {
 	for _, v := range a.Volumes {
 		if v.Shared || v.From != "" {
@@ -50,14 +50,14 @@ func (a App) Grouped() bool {
 	return len(a.Place.With) > 0 || a.Run.NetworkApp() != ""
 }
 
-// OwnVolumes returns the sorted names of the volumes that hold their own data, and do not mount another volume through
-// Volume.From.
+// OwnVolumes returns the sorted names of the volumes that store the app's own data. It omits volumes that only refer to
+// another one through Volume.From.
 func (a App) OwnVolumes() []string {
 	return slices.DeleteFunc(sortedKeys(a.Volumes), func(name string) bool { return a.Volumes[name].From != "" })
 }
 
-// KeepsData reports whether the app has a volume that holds its own data, and does not mount another volume through
-// Volume.From.
+// KeepsData reports whether the app stores data in a volume of its own. A volume that only refers to another one through
+// Volume.From does not count.
 func (a App) KeepsData() bool {
 	for _, v := range a.Volumes {
 		if v.From == "" {

@@ -19,8 +19,8 @@ const (
 	maxHookTimeout     = 4 * Minute
 )
 
-// Hook parses a reflex's run action. Target is the program, and the Args with the keys "1", "2", … are its arguments. The
-// Args "user" and "timeout" set Hook.User and Hook.Timeout.
+// Hook returns the command that an action of the kind "run" executes. Action.Target is the program. In Action.Args, the keys
+// "1", "2", … hold its arguments, and "user" and "timeout" are optional settings.
 func (a Action) Hook() (Hook, error) {
 	h := Hook{Argv: []string{a.Target}, User: a.Args["user"], Timeout: defaultHookTimeout}
 	if !strings.HasPrefix(a.Target, "/") {

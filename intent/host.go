@@ -10,14 +10,14 @@ import (
 // AllHosts is the name of the Host declaration that applies to every host.
 const AllHosts = "*"
 
-// Host declares agent.hcl settings for the hosts that have allow_host_blocks. A setting in a host's own agent.hcl wins. A
-// declaration for one host is merged with the one for AllHosts: lists and maps are combined, and for other fields the host's
-// own value wins.
+// Host declares agent.hcl settings centrally, for the hosts that have allow_host_blocks. The order of precedence is: the
+// agent.hcl file on the host, then the declaration that names the host, then the declaration for all hosts. Lists and maps
+// of the two declarations are combined.
 type Host struct {
 	Name   string            `json:"name" hcl:",label"` // name of a host, or * for all hosts
 	Labels map[string]string `json:"labels,omitempty"`  // facts about the host that placement can use
 
-	AllowRun        *bool             `json:"allow_run,omitempty"`        // reflexes, senses and the DNS hook may run commands
+	AllowRun        *bool             `json:"allow_run,omitempty"`        // lets reflex rules, their sensors and the DNS hook run commands on the host
 	AllowReboot     *bool             `json:"allow_reboot,omitempty"`     // ganglion reboot may reboot the host
 	AllowUpgrade    *bool             `json:"allow_upgrade,omitempty"`    // ganglion upgrade may upgrade its agent
 	ReflexAddresses map[string]string `json:"reflex_addresses,omitempty"` // networks whose addresses reflexes may claim, each with its interface
@@ -30,7 +30,7 @@ type Host struct {
 	NATSStreamAge  Duration `json:"nats_stream_age,omitempty" hcl:",nonzero"` // how long the stream keeps an event; default 7d
 	NATSStreamSize Bytes    `json:"nats_stream_size,omitempty"`               // size of the stream on each voter; default 256MiB
 
-	LocalRepairs []string `json:"local_repairs,omitempty"` // command lines and systemd units that reflexes may use without a leader
+	LocalRepairs []string `json:"local_repairs,omitempty"` // commands and systemd units that reflex rules may use to repair a host without a leader
 }
 
 const (

@@ -18,7 +18,8 @@ const DefaultAuthority = "https://acme-v02.api.letsencrypt.org/directory"
 // maxIngressList limits the length of the lists of trusted proxies, zones and allowed clients.
 const maxIngressList = 128
 
-// Ingress holds the settings of the proxy that serves all routes. Routes work without it.
+// Ingress holds the settings of the reverse proxy that serves all routes. The declaration is optional: without one, the
+// proxy uses the defaults.
 type Ingress struct {
 	Address   string   `json:"address,omitempty"`                   // a floating IP address that one working ingress host holds, such as 10.0.0.10/24
 	Hosts     []string `json:"hosts,omitempty"`                     // the hosts that run the ingress; default: all but workers

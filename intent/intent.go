@@ -28,7 +28,7 @@ type App struct {
 	Schedule  string `json:"schedule,omitempty"`  // when a job runs: a cron expression, or "@hourly" and its like
 	Once      bool   `json:"once,omitempty"`      // runs to completion and is not restarted on success
 
-	// TTLAfterFinished is how long after a successful run a job with Once is deleted.
+	// TTLAfterFinished is how long a one-shot job is kept after it has succeeded. The job is then deleted. It requires Once.
 	TTLAfterFinished Duration `json:"ttl_after_finished,omitempty"`
 
 	After        []string `json:"after,omitempty"`                        // apps that must be ready before a copy first starts
@@ -84,7 +84,7 @@ type Run struct {
 	Hostname string            `json:"hostname,omitempty" hcl:",image"`    // may hold ${copy.n}; default APP-N, or the host's name for a copy on the host's network
 	Init     bool              `json:"init,omitempty" hcl:",image"`        // process 1 is an init that passes signals on and reaps orphans
 	Seccomp  string            `json:"seccomp,omitempty" hcl:",image"`     // seccomp profile, SeccompDefault or SeccompUnconfined; the default depends on Network
-	Tmpfs    []Tmpfs           `json:"tmpfs,omitempty" hcl:",keyed,image"` // a directory in memory, labelled with its path
+	Tmpfs    []Tmpfs           `json:"tmpfs,omitempty" hcl:",keyed,image"` // in-memory file systems; the label of each block is its mount path
 	ShmSize  Bytes             `json:"shm_size,omitempty" hcl:",image"`    // size of /dev/shm; default 64MiB, but half of the memory for a copy on the host's network
 	Sysctls  map[string]string `json:"sysctls,omitempty" hcl:",image"`     // kernel parameters for the copy's own namespaces, such as net.core.somaxconn
 	ReadOnly bool              `json:"read_only,omitempty" hcl:",image"`   // the image's files cannot be written
@@ -165,9 +165,9 @@ type Check struct {
 	Headers map[string]string `json:"headers,omitempty"` // http: headers of the request; Host is also the TLS server name
 	Status  []int             `json:"status,omitempty"`  // http: the codes that pass; redirects are not followed; default 200 to 399
 
-	// Selects names a port whose connections go only to the ready copies that pass this check. The check then does not
-	// affect health. A copy stops getting connections after one failed probe, or after as many timeouts in a row as Failures
-	// says.
+	// Selects is the name of a port. Connections to that port go only to the ready copies that pass this check, such as the
+	// primary of a database. The check then does not affect health. One failed probe stops new connections to a copy.
+	// Timeouts do so only when their number in a row reaches Failures.
 	Selects string `json:"selects,omitempty"`
 }
 
@@ -177,8 +177,8 @@ type Restart struct {
 	Limit      int      `json:"limit,omitempty"`                      // restarts within Window before an event reports needs_human; default 5
 	Window     Duration `json:"window,omitempty" hcl:",nonzero"`      // the period in which restarts count towards Limit; default 10m
 	BackoffMax Duration `json:"backoff_max,omitempty" hcl:",nonzero"` // the longest wait before a restart; default 1m
-	// Never makes a job start at most once in each run: it is not tried again after a failure, a reboot or the
-	// loss of its host. HCL writes it limit = 0.
+	// Never disables retries of a job: a run is not repeated after a failure, a reboot or the loss of its host. In HCL,
+	// write limit = 0.
 	Never bool `json:"never,omitempty" hcl:",derived"`
 	// On is RestartOnExit (the default), or RestartOnFailure: a copy that exits with 0 is done.
 	On string `json:"on,omitempty"`
@@ -243,7 +243,7 @@ type Stop struct {
 	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // wait between a copy's removal from the service address and the signal, at least 1ms; default 1s with ports, else none
 }
 
-// The modes of a reflex.
+// The values of Reflex.Mode: an automation rule either runs its actions, or only reports them.
 const (
 	ModeEnforce = "enforce"
 	ModeObserve = "observe"
@@ -253,13 +253,13 @@ const (
 type Reflex struct {
 	Name     string   `json:"name" hcl:",label"`
 	When     string   `json:"when" hcl:",expr"`            // the condition; required
-	Clear    string   `json:"clear,omitempty" hcl:",expr"` // the condition that ends the incident; default: not When
-	For      Duration `json:"for,omitempty"`               // how long When must hold
-	ClearFor Duration `json:"clear_for,omitempty"`         // how long Clear must hold
+	Clear    string   `json:"clear,omitempty" hcl:",expr"` // the condition that ends the incident; default: the rule's condition becomes false
+	For      Duration `json:"for,omitempty"`               // how long the condition must hold before the rule fires
+	ClearFor Duration `json:"clear_for,omitempty"`         // how long the clearing condition must hold before the incident ends
 	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
 	Act      []Action `json:"act"`                         // the actions, as steps that are tried in order; required
 	Cooldown Duration `json:"cooldown,omitempty"`          // minimum time between two actions on one target; default 1m, or none for a rule that fires on a single event
-	Limit    string   `json:"limit,omitempty"`             // rate limit of the rule's actions on one host; default "5/10m", and more for rules that only report or that restart exited copies
+	Limit    string   `json:"limit,omitempty"`             // Limit is the rate limit of the rule's actions on one host. Default "5/10m". The default is higher for rules that only report, or that restart exited copies.
 	Scope    string   `json:"scope,omitempty"`             // the targets that the rule watches; default "copy:APP" in an app, else "host"
 	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
 	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it

@@ -15,8 +15,8 @@ type declarationKind interface {
 	problems(in *Intents) []Problem
 }
 
-// kinds lists all kinds of declaration in the order of a Diff. Apps and reflexes have no check function here:
-// Intents.problems validates them, because it must locate their problems in a Go program's source.
+// kinds lists all kinds of declaration, in the order in which Diff reports them. The App and Reflex entries have no check
+// function. Intents.problems validates those two itself, so that it can attach a source file and line to each error.
 var kinds = []declarationKind{
 	typedDeclarationKind[App]{
 		kind: ChangeApp, list: func(in *Intents) *[]App { return &in.Apps }, name: func(a App) string { return a.Name },

@@ -9,22 +9,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// The size limits of declarations. They keep one intent small enough for a Raft log entry, a directive to a host and a
-// directory of placeholders, and make hostile input cheap to refuse.
+// The size limits of declarations. They keep a declaration small enough to store in one Raft log entry and to send to a
+// host. They also make hostile input cheap to refuse.
 const (
 	MaxSpec       = 256 << 10 // JSON bytes of one app or reflex
 	MaxIntents    = 1 << 20   // JSON bytes of all declarations in one apply
 	MaxApps       = 1000      // apps in one apply; the same limit applies to each other kind
 	MaxCopies     = 10000     // copies of one app
 	MaxName       = 63        // bytes of any name
-	MaxArgv       = 256       // words of a command
-	MaxWord       = 32 << 10  // bytes of one word or one environment value
+	MaxArgv       = 256       // arguments of a command, including the program
+	MaxWord       = 32 << 10  // bytes of one command-line argument or one environment value
 	MaxEnv        = 1024      // environment variables
 	MaxEnvName    = 128       // bytes of a variable's name
 	MaxPorts      = 32        // ports of an app
 	MaxAfter      = 32        // apps that an app starts after
 	MaxChecks     = 16        // checks of an app
-	MaxReflexes   = 32        // reflexes bound to one app
+	MaxReflexes   = 32        // automation rules (App.Reflexes) of one app
 	MaxActions    = 16        // actions of a reflex, and arguments of an action
 	MaxRules      = 32        // entries of place.require and of place.prefer
 	MaxExpression = 2 << 10   // bytes of an expression

@@ -53,17 +53,19 @@ func runLive(declare func(m *Mesh, now View), stdin io.Reader, stdout io.Writer)
 	return json.NewEncoder(stdout).Encode(out)
 }
 
-// ErrMissing is returned by Eval if the function has read a value that the view lacks.
+// ErrMissing is returned by Eval if the program under test reads a value that is absent from the given ViewData.
 var ErrMissing = errors.New("the view lacks a value")
 
-// Eval runs the function of a live program once against view, for a test. It returns an error if the declarations are
-// invalid, or ErrMissing together with the output that the leader would get.
+// Eval tests a callback written for [Live] by running it once against the given mesh state. It returns an error if the
+// declarations are invalid. If the callback reads a value that is absent from the state, Eval returns the partial output and
+// ErrMissing.
 func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
 	e := &liveEvaluation{view: view, seenReads: map[Read]bool{}, out: Output{Reads: []Read{}}}
 	e.mesh.live = e
 	e.run(declare)
 
-	// If the program read a value that the view lacks, only the declarations made before that read are output.
+	// If the callback read an unavailable value, later declarations may be wrong. In that case the output keeps only the
+	// earlier ones.
 	out := e.out
 	if len(out.Missing) == 0 {
 		out.Intents = e.mesh.intents
@@ -79,39 +81,39 @@ func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
 	return out, fmt.Errorf("%w: %s", ErrMissing, out.Missing[0])
 }
 
-// Pin names an image or package that a live program does not use yet, but may declare in a later run. `apply --live` uploads
-// it in advance, together with the images and packages that the first run declares.
+// Pin makes `apply --live` upload an image or package that no app uses yet. Call it from a [Live] callback for anything that
+// the callback may need when the leader reruns it. The images and packages that the first run declares are uploaded anyway.
 func (m *Mesh) Pin(run Run) {
 	if m.live != nil {
 		m.live.pinImageOrPackage(run)
 	}
 }
 
-// PinSource names a local File.Source or Volume.Source that a live program may declare in a later run, so that `apply
-// --live` uploads it in advance.
+// PinSource makes `apply --live` upload a local file or directory that no app uses yet. A [Live] callback can then use the
+// path as a File.Source or Volume.Source when the leader reruns it.
 func (m *Mesh) PinSource(source string) {
 	if m.live != nil {
 		m.live.pinLocalFileSource(source)
 	}
 }
 
-// Limits replaces the default limits of a live program. `apply --live` stores them, so a later
-// run of the program cannot raise them.
+// Limits sets how much a program written with [Live] may change without approval. The values are saved once, by `apply
+// --live`, so the program cannot raise its own limits later.
 func (m *Mesh) Limits(limits LiveLimits) {
 	if m.live != nil {
 		m.live.out.Limits = limits
 	}
 }
 
-// liveEvaluation holds the state of one run of a live program's function.
+// liveEvaluation tracks what the callback passed to [Live] reads and declares during one call.
 type liveEvaluation struct {
 	view      ViewData
 	mesh      Mesh
-	out       Output // the output so far; its Intents are frozen at the first read of a missing value
+	out       Output // the output so far; omits declarations made after an unavailable value was read
 	seenReads map[Read]bool
 
-	reasons             []string                       // the computed values that explain the next declared app
-	declaredSinceReason bool                           // whether an app was declared since the last reason was recorded
+	reasons             []string                       // texts such as "jobs_waiting was 912", for the next app's Output.Because entry
+	declaredSinceReason bool                           // whether an app was declared since the last call of recordReason
 	senses              map[string]map[string][]Sample // samples by sense and host; built on first use
 }
 
@@ -144,8 +146,8 @@ func (e *liveEvaluation) recordMissing(r Read) {
 	}
 }
 
-// recordReason records a computed value as the explanation for the apps that are declared next. The first value that is
-// computed after a declaration starts a new list of reasons.
+// recordReason saves a text such as "jobs_waiting was 912", which shows the user why an app changed. The text goes into
+// Output.Because for the apps that are declared next. The first call after an app is declared discards the earlier texts.
 func (e *liveEvaluation) recordReason(name string, value float64) {
 	if e.declaredSinceReason {
 		e.reasons, e.declaredSinceReason = nil, false
@@ -163,7 +165,7 @@ func (e *liveEvaluation) recordReason(name string, value float64) {
 func (e *liveEvaluation) recordApp(a App) {
 	e.declaredSinceReason = true
 	switch {
-	case len(e.out.Missing) > 0: // the app is left out of the output, but apply must still push its image, package and files
+	case len(e.out.Missing) > 0: // An input was unavailable, so Output.Intents omits this app. A later run may include it, so its image, package and files must still be uploaded.
 		e.pinImageOrPackage(a.Run)
 		for _, source := range a.Sources() {
 			e.pinLocalFileSource(source)

@@ -8,33 +8,34 @@ import (
 // The limits of an Output.
 const (
 	MaxReads   = 2000 // entries of Reads
-	MaxPins    = 100  // images and packages of one program
-	MaxReasons = 3    // values cited in one Output.Because entry; also limits Output.Missing
+	MaxPins    = 100  // entries of Output.Pins and Output.Sources together
+	MaxReasons = 3    // measured values listed to explain one app; also the entries of Output.Missing
 )
 
-// Output is the JSON that a live program prints: all its declarations, and the values of the view that they depend on. The
-// output of Main is a valid Output too.
+// Output is the JSON that a program written with [Live] prints. It holds the program's declarations, and lists the parts of
+// the mesh state that they depend on. The output of Main is a valid Output too.
 type Output struct {
 	Intents
-	// Reads lists the values of the view that the program has used or looked for. If it is left out, the program is assumed
-	// to read all values except the time, the vitals and the values that hosts measure.
+	// Reads lists the values of the mesh state that the program asked for. The leader reruns the program when one of them
+	// changes. The default is every value except the time and the hosts' measurements, such as CPU usage.
 	Reads []Read `json:"reads"`
-	// Missing lists values that the program needs and the view lacks. If there are any, the output holds only the
-	// declarations that do not depend on them, and the leader removes nothing.
+	// Missing lists the input values that the live program needed but that were unavailable. If there are any, the output is
+	// partial: it holds only the declarations that do not depend on them. The leader then removes nothing.
 	Missing []Read `json:"missing,omitempty"`
-	// Because gives the reason for each app, as in "jobs_waiting was 912".
+	// Because maps an app's name to a text that explains its settings, such as "jobs_waiting was 912".
 	Because map[string]string `json:"because,omitempty"`
-	// Pins lists images and packages to upload for later runs. Pins, Sources and Limits take effect only in the program's
-	// first run, during `apply --live`.
+	// Pins lists images and packages to upload in advance, so that the live program can use them when the leader reruns it.
+	// Pins, Sources and Limits are read only once, during `apply --live`.
 	Pins    []Run      `json:"pins,omitempty"`
-	Sources []string   `json:"sources,omitempty"` // local sources of files and volumes, to upload for later runs
+	Sources []string   `json:"sources,omitempty"` // local files and directories to upload in advance, for File.Source and Volume.Source
 	Limits  LiveLimits `json:"limits,omitzero"`
 }
 
-// LiveLimits restrict the changes that a live program makes without an approval. Zero means the default.
+// LiveLimits restrict the changes that a live program, such as an autoscaler, may make without an approval. Zero means the
+// default.
 type LiveLimits struct {
 	Changes    int      `json:"changes,omitempty"`     // the most changes in ten minutes; default 10
-	LowerAfter Duration `json:"lower_after,omitempty"` // how long the program must keep asking for a lower count or an app's removal before that happens; default 5m
+	LowerAfter Duration `json:"lower_after,omitempty"` // how long a scale-down or an app's removal must stay requested before it is applied; default 5m
 	MaxRemoved int      `json:"max_removed,omitempty"` // percent of the copies that one change may remove; default 50
 	// LowerWithVolumes lets the count of an app with volumes go down without an approval. The data stays.
 	LowerWithVolumes bool `json:"lower_with_volumes,omitempty"`
@@ -49,8 +50,8 @@ func (l LiveLimits) WithDefaults() LiveLimits {
 // Validate reports the limits that are out of bounds.
 func (l LiveLimits) Validate() error { return Output{Limits: l}.validate() }
 
-// Source returns a key that identifies r's image or package as declared, or "" if r has neither. The images and packages
-// that a live program pins are recorded under this key; see Mesh.Pin.
+// Source returns a key for the declared image or package, such as "image postgres:17", or "" if there is neither. Images and
+// packages that were uploaded in advance with Mesh.Pin are looked up by this key.
 func (r Run) Source() string {
 	switch {
 	case r.Image != "":
@@ -61,7 +62,7 @@ func (r Run) Source() string {
 	return ""
 }
 
-// ParseOutput reads and validates the output of a live program, by the rules of ParseJSON.
+// ParseOutput parses and validates the JSON that [Live] prints. It is as strict as ParseJSON.
 func ParseOutput(data []byte) (Output, error) {
 	var out Output
 	if err := decodeStrictly(data, &out, &out.Intents); err != nil {

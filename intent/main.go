@@ -43,21 +43,22 @@ func (m *Mesh) Reflex(r Reflex) {
 	m.reflexPositions = append(m.reflexPositions, callerPosition())
 }
 
-// Sense declares a sense: a source of variables for the conditions of reflexes.
+// Sense declares a sensor, whose readings automation rules can use in their conditions.
 func (m *Mesh) Sense(s Sense) { m.intents.Senses = append(m.intents.Senses, s) }
 
-// BackupTarget declares a repository for backups. Live programs may not declare one.
+// BackupTarget declares a repository for backups. It is allowed in a callback of [Main], but not of [Live].
 func (m *Mesh) BackupTarget(t BackupTarget) {
 	m.intents.BackupTargets = append(m.intents.BackupTargets, t)
 }
 
-// Notify declares a webhook for critical troubles. Live programs may not declare one.
+// Notify declares a webhook that is alerted to critical problems. It is allowed in a callback of [Main], but not of [Live].
 func (m *Mesh) Notify(n Notify) { m.intents.Notifies = append(m.intents.Notifies, n) }
 
-// Host declares agent settings for one host, or for all hosts if the name is AllHosts. Live programs may not declare them.
+// Host declares agent settings for one host, or for all hosts if the name is AllHosts. It is allowed in a callback of
+// [Main], but not of [Live].
 func (m *Mesh) Host(h Host) { m.intents.Hosts = append(m.intents.Hosts, h) }
 
-// Ingress declares the settings of the ingress. Live programs may not declare them.
+// Ingress declares the settings of the ingress. It is allowed in a callback of [Main], but not of [Live].
 func (m *Mesh) Ingress(in Ingress) { m.intents.Ingress = &in }
 
 // Intents returns the declarations so far, as written.
@@ -129,10 +130,9 @@ func (m *Mesh) problems() []string {
 	return lines
 }
 
-// ParseJSON reads the wire form: the JSON that Main prints. Unknown fields,
-// anything after the value, more than MaxIntents bytes, text that is not UTF-8 and a
-// zero that would become a default are refused. The result is as written: neither
-// normalized nor validated.
+// ParseJSON parses the JSON that Main prints. It rejects unknown fields, trailing data, invalid UTF-8 and input over
+// MaxIntents bytes. It also rejects an explicit zero in a field where zero would silently mean "use the default". It neither
+// normalizes nor validates the result.
 func ParseJSON(data []byte) (Intents, error) {
 	var in Intents
 	if err := decodeStrictly(data, &in, &in); err != nil {
@@ -141,7 +141,8 @@ func ParseJSON(data []byte) (Intents, error) {
 	return in, nil
 }
 
-// decodeStrictly decodes JSON into target, by the rules of ParseJSON. in points to the Intents within target.
+// decodeStrictly decodes JSON into the target, by the rules of ParseJSON. The last argument must point to the Intents inside
+// the target.
 func decodeStrictly[T Intents | Output](data []byte, target *T, in *Intents) error {
 	if len(data) > MaxIntents {
 		return fmt.Errorf("read intents: %d bytes; at most %d are allowed", len(data), MaxIntents)
@@ -154,7 +155,8 @@ func decodeStrictly[T Intents | Output](data []byte, target *T, in *Intents) err
 		i += size
 	}
 
-	// Numbers and booleans are accepted in lists and maps of strings: quote them, and decode again.
+	// Accept input such as "env": {"PORT": 8080}, where a string is expected: quote the numbers and booleans, and decode
+	// again.
 	err := decodeJSON(data, target, in)
 	if isStringTypeError(err) {
 		*target = *new(T)
@@ -233,7 +235,7 @@ func jsonErrorPosition(data []byte, err error) string {
 	return lineAndColumn(data[:min(max(offset-1, 0), int64(len(data)))])
 }
 
-// lineAndColumn formats a position in a text as " (line L, column C)". before is all of the text up to that position.
+// lineAndColumn returns the position at the end of the given text, formatted as " (line L, column C)".
 func lineAndColumn(before []byte) string {
 	line := bytes.Count(before, []byte("\n")) + 1
 	column := len(before) - bytes.LastIndexByte(before, '\n')

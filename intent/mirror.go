@@ -12,11 +12,12 @@ type Mirror struct {
 	Hosts int      `json:"hosts,omitempty" hcl:",nonzero"` // how many hosts keep a mirror, up to 3; default 1
 	// MaxPause is how long the copy may be paused for one update of the mirror. Default 2s.
 	MaxPause Duration `json:"max_pause,omitempty"`
-	// LostAfter is how long a host that keeps a mirror must be off before another host replaces it. If on_loss is
-	// OnLossMirror, this also applies to the copy's own host. Default 10m, which is longer than a reboot.
+	// LostAfter is how long a host that keeps a mirror must be down before another host replaces it. If on_loss is
+	// OnLossMirror, it is also how long the copy's own host must be down before the copy starts from a mirror. Default 10m,
+	// which is longer than a reboot.
 	LostAfter Duration `json:"lost_after,omitempty"`
-	// MaxAge is the greatest age that a mirror may have when the copy's host is lost, for on_loss to start the copy from it.
-	// By default, the mirror's update must not have been overdue.
+	// MaxAge limits the data lost in an automatic failover. A copy starts from its mirror only if the mirror was at most
+	// this old when the copy's host was lost. By default, the mirror's updates must have been on schedule.
 	MaxAge Duration `json:"max_age,omitempty"`
 }
 
@@ -33,11 +34,12 @@ type Backup struct {
 	Verify *Verify `json:"verify,omitempty"`
 }
 
-// Verify restores the last backup into a scratch copy without a network, starts that copy, and runs the
-// app's checks.
+// Verify configures a regular restore test. The test restores the latest backup into a temporary copy of the app, which has
+// no network access. It then starts that copy and runs the app's checks.
 type Verify struct {
 	Schedule string `json:"schedule,omitempty"` // when the restore is tested, written like a job's schedule; default "@weekly"
-	// Command runs beside the restored scratch copy after the checks, like the commands of a dump, and must exit with 0.
+	// Command is an extra test of the restored data, and must exit with 0. It runs in the temporary copy after the checks,
+	// as with ganglion exec.
 	Command []string `json:"command,omitempty"`
 	// FilesOnly only restores and compares the files. It suits an app that cannot start without a network.
 	FilesOnly bool `json:"files_only,omitempty"`
@@ -51,7 +53,7 @@ type Dump struct {
 	Restore []string `json:"restore"`
 }
 
-// AtHome reports whether the backup is made on the copy's own host (its home), and not from a mirror.
+// AtHome reports whether the backup is made on the host that has the copy's data, and not from a mirror.
 func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
 
 // Keep is the retention policy for backups, as in restic. It retains the newest backups, and one backup each for a number of
@@ -83,8 +85,8 @@ const (
 	maxKeep               = 10_000
 )
 
-// Mirror returns the mirror settings of the app's volumes, with defaults. If the app declares no mirror, but has a backup
-// that is read from a mirror, it gets an implicit hourly mirror.
+// Mirror returns the mirror settings of the app's volumes, with defaults. Backups normally read from a mirror rather than
+// from the live volumes. So an app with such a backup gets an hourly mirror even if it declares none.
 func (a App) Mirror() (m Mirror, ok bool) {
 	for _, v := range a.Volumes { // all volumes that declare a mirror declare the same one
 		if v.Mirror != nil {

@@ -18,14 +18,15 @@ const (
 	NetworkNone = "none" // the copy has a network namespace with loopback alone
 )
 
-// Network is an app's membership of a network. Its key in App.Networks is the network's name, which is local to the set of
-// apps. Apps with NetworkOwn reach each other, also by name, if they have a network in common.
+// Network joins an app to a named network, as in Docker Compose. Apps with NetworkOwn that share a network can connect to
+// each other and resolve each other's names. The key in App.Networks is the network's name. By default, the name is private
+// to the apps that are applied together.
 type Network struct {
 	Aliases []string `json:"aliases,omitempty"` // more names of the app in this network
 	// Internal marks the network as internal. A copy whose networks are all internal cannot connect to anything outside of
 	// them.
 	Internal bool `json:"internal,omitempty"`
-	// External makes the network's name mesh-wide, so that apps of other sets can join the network.
+	// External makes the network's name mesh-wide, so that apps that are applied separately can join it too.
 	External bool `json:"external,omitempty"`
 }
 

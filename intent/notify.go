@@ -17,7 +17,7 @@ type Notify struct {
 	URLSecret string `json:"url_secret,omitempty"` // the name of a secret that holds the webhook's address, as an alternative to URL
 	// Format is the format of the messages. The default depends on the host name in the webhook's address.
 	Format NotifyFormat `json:"format,omitempty"`
-	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a trouble lasts before it is sent; default 2m
+	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a problem must last before a message about it is sent; default 2m
 	Level  string       `json:"level,omitempty"`                // the lowest severity that is sent: NotifyCritical (the default) or NotifyWarning
 
 	// Heartbeat makes the webhook a dead man's switch: the mesh calls it at this interval while there is no trouble to
@@ -29,7 +29,8 @@ type Notify struct {
 
 	// HeadersSecret is the name of a secret with headers to send, one "Name: value" in each line.
 	HeadersSecret string `json:"headers_secret,omitempty"`
-	// OnlySet sends only the troubles of the apps in the same set as this declaration, and their causes.
+	// OnlySet limits the messages to problems of the apps that are applied together with this declaration. Underlying
+	// problems that cause them are reported too.
 	OnlySet bool `json:"only_set,omitempty"`
 }
 
@@ -47,7 +48,7 @@ const (
 	NotifyText    NotifyFormat = "text"    // plain text, with the headers of ntfy
 	NotifySlack   NotifyFormat = "slack"   // {"text": …}
 	NotifyDiscord NotifyFormat = "discord" // {"content": …}
-	NotifyJSON    NotifyFormat = "json"    // the text, and the fields of each trouble
+	NotifyJSON    NotifyFormat = "json"    // a JSON object with the message text and the details of each problem
 )
 
 const (
@@ -58,8 +59,8 @@ const (
 	maxHeartbeat       = Duration(24 * time.Hour)
 )
 
-// Webhook returns the URL to post to. If URLSecret is set, secret is that secret's value, and holds the URL. A URL from a
-// secret may contain a user and a password, so errors quote no part of it.
+// Webhook returns the URL to post to. If the URL is stored in a secret (URLSecret), pass the value of that secret. Such a
+// URL may contain credentials, so errors never quote it.
 func (n Notify) Webhook(secret string) (*url.URL, error) {
 	if n.URLSecret == "" {
 		return n.parseURL(n.URL)
@@ -91,7 +92,8 @@ func (n Notify) parseURL(text string) (*url.URL, error) {
 	return u, err
 }
 
-// FormatFor returns the declared format, or else the one that the service at u takes.
+// FormatFor returns the declared message format. If none is declared, it picks one by the URL's host name, such as
+// NotifySlack for hooks.slack.com.
 func (n Notify) FormatFor(u *url.URL) NotifyFormat {
 	if n.Format != "" {
 		return n.Format

@@ -64,9 +64,9 @@ func (a App) HasPeers() bool {
 	return false
 }
 
-// DumpPort returns the port that the app's first check with Check.Selects names. An app with Port.Peers and such a check has
-// a single dump, which the copy selected for that port makes and loads. DumpPort returns "" if the app has no dump, or one
-// dump for each copy.
+// DumpPort returns the name of the port that leads to the copy responsible for dump backups, such as a database's primary. A
+// clustered app (Port.Peers) needs only one dump, which that copy makes and restores. The port is the app's first
+// Check.Selects. The result is "" if the app has no dump, or if each copy makes its own.
 func (a App) DumpPort() string {
 	if b, _ := a.Backup(); b.Dump == nil || !a.HasPeers() {
 		return ""
@@ -163,7 +163,7 @@ func (a App) checkForwardingPort(f field, name string) {
 	}
 }
 
-// checkSelectedPort validates a check that chooses the copies behind a port (Check.Selects).
+// checkSelectedPort validates Check.Selects, which routes a port's traffic only to the copies that pass the health check.
 func (c Check) checkSelectedPort(f field, a App) {
 	all := a.SelectedPorts()
 	switch p, known := a.Ports[c.Selects]; {

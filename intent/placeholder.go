@@ -17,8 +17,8 @@ const (
 	PortPlaceholder     = "port."
 )
 
-// LiteralOpen is the escape for a literal "${" in a string with placeholders. HCL writes that as $${, but in Go and
-// JSON $${ means a dollar sign before a placeholder.
+// LiteralOpen is the escape sequence for a literal "${" in Go and JSON declarations. HCL's usual escape, $${, works only in
+// HCL files.
 const LiteralOpen = "${$}{"
 
 // Literal escapes each "${" in s, so that Expand returns s unchanged: Literal("echo ${HOME:-/tmp}").
@@ -42,8 +42,8 @@ func Placeholders(s string) ([]string, error) {
 	return names, err
 }
 
-// Expand replaces each placeholder in s by the result of value for its name. Results are
-// not expanded again.
+// Expand replaces each placeholder in s with the text that the callback returns for the placeholder's name. The inserted
+// text is not expanded again.
 func Expand(s string, value func(name string) (string, error)) (string, error) {
 	return expand(s, CheckPlaceholder, value)
 }

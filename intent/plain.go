@@ -47,7 +47,7 @@ func (a App) withoutDefaults() App {
 	clearDefault(&a.Disconnect.Policy, defaults.Disconnect.Policy)
 	clearDefault(&a.Disconnect.Grace, defaults.Disconnect.Grace)
 
-	if a.Run.Layers = nil; a.Run.Image == "" && a.Run.Build == nil { // an image's default stop signal is not known here, so its signal is kept
+	if a.Run.Layers = nil; a.Run.Image == "" && a.Run.Build == nil { // only without an image: an image may have a default signal of its own
 		clearDefault(&a.Stop.Signal, defaults.Stop.Signal)
 	}
 	clearDefault(&a.Stop.Grace, defaults.Stop.Grace)

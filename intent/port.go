@@ -15,10 +15,10 @@ type Port struct {
 	Protocol string   `json:"protocol,omitempty"`               // "tcp" (the default), "udp" or "tcp+udp"
 	Scrape   string   `json:"scrape,omitempty"`                 // the HTTP path at which Prometheus reads metrics, without a query
 	Publish  HostPort `json:"publish,omitempty"`                // for an app with its own network, the host port that forwards to this port: 8080 or 127.0.0.1:8080
-	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // the size of a published port range that begins at Static and Publish; default 1
+	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // how many consecutive ports are published; Static and Publish give the first numbers; default 1
 	Local    bool     `json:"local,omitempty"`                  // only hosts that run a copy answer on the published port, so copies see the client's address
 	Peers    bool     `json:"peers,omitempty"`                  // each copy also has an address of its own with this port, which works before the copy is ready
-	Of       string   `json:"of,omitempty"`                     // another port of the app, to which this port forwards; a check must select the copies that get the connections
+	Of       string   `json:"of,omitempty"`                     // Of names another port of the app, to which this port forwards. Only the copies that pass a check get the connections, so a check must name this port in selects.
 }
 
 // The protocols of a port.
@@ -60,9 +60,9 @@ func normalizePorts(ports map[string]Port) map[string]Port {
 	})
 }
 
-// WithPortsOf returns the app with the ports of another of its versions, the argument made. The app keeps its current
-// service numbers, scrape paths and published ports, because they are not versioned. If either version has no network of its
-// own, the published ports and the networks also come from the other version. Routes are adjusted to the new ports.
+// WithPortsOf returns the app with its ports replaced by those of the given version. Port.Service, Port.Scrape and the
+// publishing settings are not versioned, so they keep their current values. However, unless both versions use NetworkOwn,
+// the publishing settings and the networks come from the given version too. Routes are adjusted to the new ports.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
@@ -73,7 +73,7 @@ func (a App) WithPortsOf(made App) App {
 				}
 			}
 		}
-		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // the current scrape path may not suit the other version's port
+		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // a port that is UDP-only or reaches only some copies cannot be scraped
 			p.Scrape = ""
 		}
 	})
@@ -103,8 +103,8 @@ func unpublishConflicts(ports map[string]Port) {
 	}
 }
 
-// StopDelay returns how long a ready copy keeps running after it has left the service address,
-// before it gets Stop.Signal. The default is 1s for an app with ports.
+// StopDelay returns the wait between taking a ready copy out of load balancing and sending it Stop.Signal. The default is 1s
+// for an app with ports.
 func (a App) StopDelay() Duration {
 	if a.Stop.Delay == 0 && len(a.Ports) > 0 {
 		return Second
@@ -144,7 +144,7 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 			switch o := ports[other]; {
 			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork() && !p.SharesProtocol(o):
 				at.at("static").fail("%d is the port %s already; declare one port with protocol = %q", p.Static, quote(other), ProtocolBoth)
-			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork(): // with its own network, an app may publish one number twice
+			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork(): // allowed with NetworkOwn, where two host ports may map to one container port
 				at.at("static").fail("%d is the port %s already", p.Static, quote(other))
 			case p.Service > 0 && p.Service == o.Service && p.SharesProtocol(o):
 				at.at("service").fail("%d is the service number of port %s already", p.Service, quote(other))

@@ -28,10 +28,10 @@ func (r AppRef) Name() string { return string(r) }
 // Addr returns the placeholder for the service address of a port, as HOST:PORT.
 func (r AppRef) Addr(port string) string { return Reference{r.Name(), port}.String() }
 
-// Host returns the placeholder for the IP address of a port's service address, without the port number.
+// Host returns the placeholder for only the HOST part of Addr, such as ${app.db.pg.host}.
 func (r AppRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
 
-// Port returns the placeholder for the port number of a port's service address, without the IP address.
+// Port returns the placeholder for only the PORT part of Addr, such as ${app.db.pg.port}.
 func (r AppRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
 
 // Reference names a port of an app.
@@ -59,7 +59,7 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	app, rest, _ := strings.Cut(rest, ".")
 	port, part, parted := strings.Cut(rest, ".")
 	ofCopy := ""
-	if parted && isCopyNumber(port) && part != PartHost && part != PartPort { // a port may have the name 0 or self
+	if parted && isCopyNumber(port) && part != PartHost && part != PartPort { // In "app.db.0.pg", 0 is a copy number. In "app.db.0" and "app.db.0.host", it is the name of a port.
 		ofCopy = port + "."
 		port, part, parted = strings.Cut(part, ".")
 	}
@@ -79,8 +79,7 @@ func (a App) References() []Reference {
 	return slices.Compact(refs)
 }
 
-// eachReference calls found for each ${app.…} reference in the app, with the field that contains the reference. f is the
-// path of the app itself.
+// eachReference passes each ${app.…} reference in the app to the callback, along with the field that contains it.
 func (a App) eachReference(found func(field, Reference), f field) {
 	a.eachPlaceholder(AppPlaceholder, f, func(at field, name string) {
 		if ref, _, ok := ParseReference(name); ok {
@@ -89,8 +88,8 @@ func (a App) eachReference(found func(field, Reference), f field) {
 	})
 }
 
-// eachPlaceholder calls found for each of the app's placeholders that begins with prefix, with the field that contains the
-// placeholder. f is the path of the app itself.
+// eachPlaceholder finds the app's placeholders whose names begin with the prefix. It passes each name to the callback, along
+// with the field that contains it.
 func (a App) eachPlaceholder(prefix string, f field, found func(at field, name string)) {
 	opening := "${" + prefix
 	scan := func(s string, at func() field) {

@@ -58,8 +58,8 @@ func parseUlimitValue(s string) (n uint64, ok bool) {
 	return n, err == nil
 }
 
-// RaisesPriority reports whether the Run.Ulimits given let a copy raise its scheduling priority, and so take CPU time from
-// the agent.
+// RaisesPriority reports whether these ulimits allow a copy to raise its scheduling priority. Such a copy could starve the
+// agent of CPU time.
 func RaisesPriority(ulimits map[string]string) bool {
 	rtprio, err := ParseUlimit("rtprio", ulimits["rtprio"])
 	if err == nil && rtprio.Hard > 0 {

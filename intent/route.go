@@ -87,7 +87,8 @@ func (r Route) withoutDefaults(onlyPort string) Route {
 	return r
 }
 
-// mapRoutes returns the app's routes with change applied to each. change also gets the name of the app's only port, or "".
+// mapRoutes returns the result of the callback for each of the app's routes. The callback's second argument is the default
+// port: the name of the app's only port, or "".
 func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
 	for _, r := range a.Routes {
 		routes = append(routes, change(r, onlyPort(a.Ports)))
@@ -95,9 +96,9 @@ func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
 	return routes
 }
 
-// routesAdaptedToPorts returns the app's routes, adjusted to the ports of source, another version of the app. If source lacks a
-// route's port, the route gets the port that it had in source, or else source's only port. A route that still has no port is
-// dropped, unless it is a redirect.
+// routesAdaptedToPorts returns the app's routes, adjusted to work with another version of the app. A route keeps its port if
+// that version has a TCP port of the same name. Otherwise it takes the port of that version's matching route, or else that
+// version's only port. A route left without a port is dropped, unless it is a redirect.
 func (a App) routesAdaptedToPorts(source App) (routes []Route) {
 	for _, r := range a.Routes {
 		if p, ok := source.Ports[r.Port]; !ok || !p.TCP() {

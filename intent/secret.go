@@ -51,7 +51,7 @@ func ParseSecretValue(placeholder string) (name string, ok bool) {
 	return name, secret && value && CheckName(name) == nil
 }
 
-// mapSecrets returns a copy of secrets with change applied to each.
+// mapSecrets clones the map and lets the callback modify each secret in the clone.
 func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secret {
 	out := maps.Clone(secrets)
 	for name, s := range out {
@@ -89,7 +89,7 @@ func (a App) checkSecrets(f field) {
 		s, at := a.Secrets[name], secrets.key(name)
 		at.failIf(CheckName(name))
 		s.checkOnChange(at.at("on_change"), a)
-		if s.Certificate != "" { // only the name is checked here; the mesh checks the route, which a rollback may remove
+		if s.Certificate != "" { // Check only the syntax of the name. The mesh checks separately that the app has such a route. Requiring it here would make the app invalid after a rollback that drops the route.
 			at.at("certificate").failIf(checkDNSName(strings.TrimPrefix(s.Certificate, "*.")))
 		}
 		if env := at.at("env"); s.Env != "" && env.checkEnvName(s.Env, a.Run) && setBy[s.Env] != "" {

@@ -10,11 +10,11 @@ import (
 // Exactly one of Command, Files and Events is set.
 type Sense struct {
 	Name string `json:"name" hcl:",label"`
-	// Command is the absolute path of a program, and its arguments; no shell. The first
-	// non-empty line of its output is the sense's text and, if it is a number, its value.
+	// Command is the absolute path of a program, and its arguments; no shell. The first non-empty line of its output is the
+	// reading. Conditions can use that line as text and, if it is a number, as a value.
 	Command []string `json:"command,omitempty"`
 	Every   Duration `json:"every,omitempty" hcl:",nonzero"`   // time between the starts of two runs of the command; default 10s
-	Timeout Duration `json:"timeout,omitempty" hcl:",nonzero"` // time limit of one run; default: the value of every, at most 10s
+	Timeout Duration `json:"timeout,omitempty" hcl:",nonzero"` // time limit of one run; default: the interval between runs, at most 10s
 	User    string   `json:"user,omitempty"`                   // the user that runs the command; default: an unprivileged user
 	// Files are absolute paths to watch. For a directory, all its entries are watched. The paths need not exist.
 	Files []string `json:"files,omitempty"`
@@ -23,7 +23,7 @@ type Sense struct {
 	Events []string `json:"events,omitempty"`
 }
 
-// The bounds of a sense.
+// Defaults and limits for a user-declared sensor (Sense).
 const (
 	defaultSenseEvery = 10 * Second
 	minSenseEvery     = Second
@@ -33,7 +33,7 @@ const (
 	maxSenseEvents    = 16
 )
 
-// Validate returns the problems of one sense. Their field paths are relative to the sense.
+// Validate returns the problems of one sensor declaration. Their field paths are relative to the declaration.
 func (s Sense) Validate() error { return asError(s.problems()) }
 
 func (s Sense) problems() []Problem {

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Severity is the level of the trouble that a reflex raises with its emit action.
+// Severity is the urgency of an alert. A reflex rule raises an alert with the action "emit".
 type Severity string
 
-// The severities, from the most urgent. An emit action without a severity raises no trouble.
+// The severities, most urgent first. Without a severity, the action "emit" only records an event and raises no alert.
 const (
 	SeverityCritical Severity = "critical"
 	SeverityWarning  Severity = "warning"

@@ -13,7 +13,7 @@ import (
 type Throttle struct {
 	CPU    float64  // cores; 0 leaves the CPU limit unchanged
 	Memory Bytes    // above this size the copy is slowed down, not killed; 0 leaves the limit unchanged
-	For    Duration // how long the limits apply; 0: until the incident ends
+	For    Duration // how long the limits apply; 0: until the rule's condition clears
 }
 
 // The lowest limits of a throttle.
@@ -22,8 +22,8 @@ const (
 	minThrottleMemory = MiB
 )
 
-// Throttle parses the arguments of a throttle action. cpu is a share of one core ("50%") or a number of cores ("0.5"),
-// memory is a size ("256MiB"), and for is a duration ("5m").
+// Throttle parses the arguments of a throttle action, such as {cpu = "50%", memory = "256MiB", for = "5m"}. The CPU limit is
+// a percentage of one core, or a number of cores such as "0.5".
 func (a Action) Throttle() (t Throttle, err error) {
 	if err := a.checkArgNames("cpu", "memory", "for"); err != nil {
 		return t, err

@@ -34,15 +34,17 @@ func (a App) HasHealthcheck() bool {
 // StartPeriodKey is the key of Compose that raises both Check.Grace and Update.Deadline.
 const StartPeriodKey = "healthcheck.start_period"
 
-// warnIfStartFirstIgnored warns if update.order is start-first, but a private volume forces the old copy to stop first. This is
-// only a warning, because an image may add the volume.
+// warnIfStartFirstIgnored warns that update.order = "start-first" has no effect if the app has an unshared volume: the old
+// copy must then stop first. This is not an error, because the volume may come from the image's VOLUME instruction rather
+// than from the user.
 func warnIfStartFirstIgnored(f field, a App) {
 	if name := a.PrivateVolume(); name != "" && a.Update.Order == OrderStartFirst {
 		f.at("update.order").fail("an update still stops the old copy first, because volume %s is not shared at a path", quote(name))
 	}
 }
 
-// checkMinReady validates Update.MinReady. It reads no versioned field, so that a rollback cannot make the app invalid.
+// checkMinReady validates Update.MinReady. A rollback keeps that setting but reverts others, such as the command. The check
+// must not depend on those, or a rollback could make the app invalid.
 func (a App) checkMinReady(f field) {
 	switch least := a.Update.MinReady; {
 	case least <= 0 || a.PerHost:

@@ -207,8 +207,8 @@ func (a App) writesBorrowedVolume() bool {
 // groupRules describes a group of apps on one host, and the mirror settings that all its members must match.
 type groupRules struct {
 	apps                  []string
-	firstMirrored         string // the first member that has a mirror
-	firstWithOnLossMirror string // the first member that has a volume with on_loss = "mirror"
+	firstMirrored         string // name of the first app in the group that has a mirror
+	firstWithOnLossMirror string // name of the first app in the group with on_loss = "mirror"
 }
 
 // groupsByApp returns the group of each declared app that is in one, by the app's name. The result is cached.
@@ -230,7 +230,7 @@ func (d *dependencyChecker) groupsByApp() map[string]*groupRules {
 		}
 	}
 
-	// The members are visited backwards, so that the first one with a mirror or OnLossMirror is the one that stays recorded.
+	// Each match overwrites the previous one, so iterate backwards to end up with the first matching app of each group.
 	d.groupOfApp = make(map[string]*groupRules, len(partners))
 	for _, apps := range Groups(partners) {
 		g := &groupRules{apps: apps}

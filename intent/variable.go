@@ -9,8 +9,8 @@ import (
 // VarsEnv is the variable in which ganglion passes the values of --var to a Go program, as a JSON object.
 const VarsEnv = "GANGLION_VARS"
 
-// Var returns the value of --var NAME=VALUE, or else fallback. Main refuses a --var that the program
-// has not asked for. A live program always gets fallback.
+// Var returns the value given with --var NAME=VALUE, or the fallback value if there is none. Main rejects a --var that the
+// program never asks for. [Live] does not support --var, so there the result is always the fallback value.
 func (m *Mesh) Var(name, fallback string) string {
 	m.requestedVars = append(m.requestedVars, name)
 	if value, ok := m.vars[name]; ok {

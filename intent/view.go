@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// View is the state of the mesh as a live program sees it. Its methods record each value that they return, and the
-// program runs again when one of those values changes.
+// View is the current state of the mesh, as passed to the callback of [Live]. It records which values the callback reads.
+// The leader reruns the callback when one of them changes.
 //
-// A value that is missing or stale is returned as zero, so that the program can go on. Nothing that the program declares
-// after such a read is applied: the mesh keeps its last good declarations.
+// An unavailable or stale value reads as zero, so the callback needs no error handling. Everything that the callback
+// declares after reading such a value is discarded, and the mesh keeps its last good declarations.
 //
 // A View is not safe for concurrent use.
 type View struct{ eval *liveEvaluation }
 
-// Time returns the time in UTC, rounded down to a multiple of the given interval, which must be a whole number of seconds.
-// The program then runs again at that interval. Calling time.Now instead does not make the program run again.
+// Time returns the UTC time, rounded down to a multiple of the interval, which must be whole seconds. Unlike time.Now, it
+// also makes the leader rerun the [Live] callback at that interval.
 func (v View) Time(every time.Duration) time.Time {
 	v.eval.recordRead(Read{Topic: TopicTime, Every: Duration(every)}, !v.eval.view.Time.IsZero())
 	return v.eval.view.Time.UTC().Truncate(every)
@@ -55,7 +55,7 @@ func (v View) Apps() (list []AppView) {
 // App returns one app. All its values are missing if the mesh has no such app.
 func (v View) App(name string) AppView { return AppView{Name: name, eval: v.eval, readScope: name} }
 
-// Sense returns the readings of a declared sense on all hosts that have one.
+// Sense returns the readings of the named sensor, one per host. Hosts without a reading are omitted.
 func (v View) Sense(name string) Metric {
 	return Metric{eval: v.eval, read: Read{Topic: TopicSense, Name: name}, samples: v.eval.view.Senses[name]}
 }
@@ -65,7 +65,7 @@ type HostView struct {
 	Name string
 
 	eval      *liveEvaluation
-	readScope string // host name recorded in each Read; empty, meaning all hosts, if taken from a list of hosts
+	readScope string // readScope is the host whose changes trigger a rerun. It is empty when the caller iterates over a list of hosts, so that a change to any host does.
 }
 
 // Exists reports whether the mesh has the host.
@@ -101,7 +101,7 @@ func (h HostView) Vitals() Vitals {
 	return *cmp.Or(vitals, &Vitals{})
 }
 
-// Sense returns the reading of a declared sense on the host.
+// Sense returns the reading of the named sensor on the host.
 func (h HostView) Sense(name string) Metric {
 	m := View{h.eval}.Sense(name)
 	m.read.Host, m.samples, m.selection = h.readScope, h.eval.senseSamplesOfHost(name, h.Name), " on "+h.Name
@@ -120,7 +120,7 @@ type AppView struct {
 	Name string
 
 	eval      *liveEvaluation
-	readScope string // app name recorded in each Read; empty, meaning all apps, if taken from View.Apps
+	readScope string // readScope is the app whose changes trigger a rerun. It is empty when the caller iterates over View.Apps, so that a change to any app does.
 }
 
 // Exists reports whether the mesh has the app.
@@ -273,7 +273,7 @@ func (m Metric) reduce(reasonPrefix string, reduce func([]float64) float64) floa
 		return 0
 	}
 
-	// Record the result in words, to explain the apps that the program declares next.
+	// Save a text such as "rate of jobs was 12". Users see it as the reason why an app was changed.
 	name := m.read.Name
 	switch m.read.Topic {
 	case TopicRate:

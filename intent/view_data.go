@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// ViewData is the mesh at one instant: the JSON that a live program reads on its standard input.
-// A value that is missing or stale is left out. Tests build one, or read one with ParseView.
+// ViewData is a snapshot of the mesh state: the JSON that [Live] reads on its standard input. Missing and stale values are
+// left out. Tests can build one, or load one with ParseView.
 type ViewData struct {
 	Time  time.Time           `json:"time,omitzero"`
 	Hosts map[string]HostData `json:"hosts,omitempty"`
 	Apps  map[string]AppData  `json:"apps,omitempty"`
-	// Senses has one sample for each host on which a sense has a reading.
+	// Senses maps the name of each sensor to its readings, at most one per host.
 	Senses map[string][]Sample `json:"senses,omitempty"`
 }
 
-// HostState is the state of a host in a view.
+// HostState is the state of a host in ViewData.
 type HostState string
 
 // The states of a host.
@@ -28,7 +28,7 @@ const (
 	HostLost     HostState = "lost" // a lost host keeps its last labels, and has no vitals
 )
 
-// HostData is one host of a view.
+// HostData holds the state, labels and resource usage of one host in ViewData.
 type HostData struct {
 	State  HostState         `json:"state,omitempty"` // empty: up
 	Labels map[string]string `json:"labels,omitzero"` // for a lost host, nil means that the labels are unknown rather than empty
@@ -43,7 +43,7 @@ type Vitals struct {
 	Pressure float64 `json:"pressure"` // share of the time in which tasks wait for CPU, memory or I/O
 }
 
-// AppData is one app of a view.
+// AppData holds the copy counts, rollout state and metrics of one app in ViewData.
 type AppData struct {
 	Wanted int `json:"wanted"`
 	Ready  int `json:"ready"`
@@ -57,17 +57,17 @@ type AppData struct {
 	Latency  []Sample `json:"latency,omitempty"`  // response time in seconds, one sample for each value of the label "percentile"
 }
 
-// Sample is one measured value. It has the label "host". A sample of an app also has the label "copy", and a sample of a
-// metric also has the labels of its series. Samples of requests have only the label "code", and those of latency only
-// "percentile".
+// Sample is one measured value. Its labels depend on the source. Sensor readings have "host". CPU and memory samples have
+// "host" and "copy", and Prometheus metrics add their own labels to those two. Request rates have only "code", and latencies
+// only "percentile".
 type Sample struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Value  float64           `json:"value"`
 	Rate   *float64          `json:"rate,omitempty"` // for a metric: the increase per second; nil until the metric was read twice
-	Text   string            `json:"text,omitempty"` // for a sense: its output if that is not a number; Value is then unset
+	Text   string            `json:"text,omitempty"` // a sensor's output if it is not a number; Value is then unset
 }
 
-// ParseView reads a view, such as a fixture that ganglion live view has written.
+// ParseView parses a JSON snapshot of the mesh state, such as a test fixture saved with the command "ganglion live view".
 func ParseView(data []byte) (view ViewData, err error) {
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
 	if err := json.Unmarshal(data, &view); err != nil {
@@ -76,23 +76,23 @@ func ParseView(data []byte) (view ViewData, err error) {
 	return view, nil
 }
 
-// Topic is a kind of value in a view.
+// Topic is a category of mesh state that a [View] offers, such as host labels or an app's CPU usage.
 type Topic string
 
-// The topics of a view. The comment of each names the fields of Read that select within it.
+// The values of Read.Topic. The other fields of Read say which host, app or metric is meant.
 const (
 	TopicTime    Topic = "time"    // the current time, rounded down to Read.Every
-	TopicHosts   Topic = "hosts"   // which hosts exist, and which are lost; selected by Read.Host
+	TopicHosts   Topic = "hosts"   // which hosts exist and which are lost; Read.Host can narrow this to one host
 	TopicState   Topic = "state"   // the state of the host Read.Host
 	TopicLabel   Topic = "label"   // the label Read.Name of the host Read.Host
 	TopicVitals  Topic = "vitals"  // the resource usage of the host Read.Host
-	TopicSense   Topic = "sense"   // the reading of the sense Read.Name on the host Read.Host
-	TopicApps    Topic = "apps"    // which apps exist; selected by Read.App
+	TopicSense   Topic = "sense"   // a sensor reading; Read.Name is the sensor and Read.Host the host
+	TopicApps    Topic = "apps"    // which apps exist; Read.App can narrow this to one app
 	TopicWanted  Topic = "wanted"  // the desired number of copies of the app Read.App
 	TopicReady   Topic = "ready"   // the number of ready copies of the app Read.App
 	TopicRollout Topic = "rollout" // the rollout state of the app Read.App
-	TopicCPU     Topic = "cpu"     // the cores that the copies of the app Read.App use
-	TopicMemory  Topic = "memory"  // the memory that the copies of the app Read.App use
+	TopicCPU     Topic = "cpu"     // CPU usage per copy, in cores; Read.App is the app
+	TopicMemory  Topic = "memory"  // memory usage per copy; Read.App is the app
 	TopicMetric  Topic = "metric"  // the Prometheus metric Read.Name of the app Read.App
 	TopicRate    Topic = "rate"    // the increase per second of the counter Read.Name of the app Read.App
 
@@ -100,9 +100,9 @@ const (
 	TopicLatency  Topic = "latency"  // the response time percentiles of the app Read.App
 )
 
-// Read names a part of a view that a live program has used. The program runs again when that part changes. An empty Host
-// means all hosts, and for TopicLabel an empty Name means all labels. An empty App means all apps, but a value of an app
-// that is collected on demand (see Read.Measured) needs a named app.
+// Read identifies a piece of mesh state that a [Live] callback has used, such as one metric of an app. The callback is rerun
+// when that state changes. An empty host, app or label name matches all. Topics that measure an app, such as TopicCPU,
+// require App to be set.
 type Read struct {
 	Topic Topic    `json:"topic"`
 	Host  string   `json:"host,omitempty"`
@@ -111,7 +111,8 @@ type Read struct {
 	Every Duration `json:"every,omitempty"` // for TopicTime: the time is rounded down to a multiple of this interval
 }
 
-// Measured reports whether the value is collected on demand: hosts measure it only while some live program reads it.
+// Measured reports whether the value is collected on demand. Hosts measure such a value only while some [Live] callback
+// depends on it.
 func (r Read) Measured() bool {
 	return r.Topic == TopicSense || r.Topic == TopicCPU || r.Topic == TopicMemory || r.Topic == TopicMetric || r.Topic == TopicRate || r.OfIngress()
 }
@@ -139,7 +140,7 @@ func (r Read) String() string {
 // Validate returns the problems of r, or nil.
 func (r Read) Validate() error { return CheckReads([]Read{r}) }
 
-// CheckReads validates the reads of a live program.
+// CheckReads validates a list for Output.Reads: the pieces of mesh state that an output depends on.
 func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 
 func (r Read) check(f field) {

@@ -30,15 +30,15 @@ type Volume struct {
 	// Source is a local directory with the volume's initial files. A later apply copies changed files into the volume,
 	// except those that the app has changed itself. apply replaces the path by a digest, sha256:….
 	Source string `json:"source,omitempty"`
-	// KeepFirst keeps the files that the first Source put into the volume even if a later one lacks them, because they may
-	// be data.
+	// KeepFirst protects the volume's initial files from deletion, since they may hold app data. They stay in the volume
+	// even if they are later removed from Source.
 	KeepFirst bool `json:"keep_first,omitempty"`
 	// File is the name of the volume's only file. Source is then a file, and the copy sees it at Path.
 	File string `json:"file,omitempty"`
-	// Owner is the UID or UID:GID that owns a new volume, or its File. It applies if the copy starts as root. If Owner or
-	// Mode is set, the volume is not filled with the image's files at first.
+	// Owner is the UID or UID:GID that owns a new volume: its directory, or its single file if File is set. It applies if
+	// the copy starts as root. Setting Owner or Mode also stops the image's files from being copied into a new volume.
 	Owner string `json:"owner,omitempty"`
-	Mode  string `json:"mode,omitempty"` // permissions of a new volume, or of its File, in octal
+	Mode  string `json:"mode,omitempty"` // octal permissions of a new volume's directory, or of its single file if File is set
 }
 
 // The values of Volume.OnLoss. When the host with a copy's data is lost, the copy waits for that host, or starts on
@@ -107,8 +107,8 @@ func volumesForVersionHash(volumes map[string]Volume) map[string]Volume {
 	return out
 }
 
-// WithVolumesOf returns the app with the volumes of another of its versions, the argument made. Only volumes with a path are
-// versioned. The app keeps its other volumes, and its current mirrors, backups, KeepFirst, Owner and Mode.
+// WithVolumesOf returns the app with its volumes replaced by those of the given version. Volumes without a path are not
+// versioned, so they stay. The settings Mirror, Backup, KeepFirst, Owner and Mode also keep their current values.
 func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {

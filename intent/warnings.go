@@ -1,6 +1,6 @@
 package intent
 
-// Warnings returns the settings of valid intents that cannot work as they were probably meant.
+// Warnings lists settings that are valid but are probably mistakes. The declarations must have passed Validate.
 func (in Intents) Warnings() []Problem {
 	var out []Problem
 	for i, a := range in.Apps {

@@ -51,8 +51,8 @@ func CheckBodyPlaceholder(name string) error {
 	return fmt.Errorf("unknown placeholder %s: the body of a webhook has ${%s}", quote("${"+name+"}"), strings.Join(names, "}, ${"))
 }
 
-// Body returns the fields of the JSON object that a webhook action posts: its Args, with each
-// placeholder replaced by its entry in values. Without Args it is empty, and the event is posted.
+// Body returns the custom JSON payload of a webhook action: Action.Args, with placeholders filled in from the given map. An
+// empty result means that the webhook sends its default payload, the event itself.
 func (a Action) Body(values map[string]string) (map[string]string, error) {
 	body := map[string]string{}
 	for _, k := range sortedKeys(a.Args) {

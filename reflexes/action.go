@@ -21,7 +21,7 @@ const (
 
 var classNames = [...]string{"", "tell", "A", "B"}
 
-// String returns "tell", "A" or "B".
+// String returns "tell" for a notification, "A" for a local action, and "B" for a mesh-wide action.
 func (c Class) String() string { return classNames[min(int(c), len(classNames)-1)] }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -47,16 +47,16 @@ type operation struct {
 	onApp         bool // the action's target is an app, a copy or a systemd unit
 	onHost        bool // the action affects the whole host
 	durable       bool // the action's journal record must be on disk before the action starts
-	// leased marks an action that needs a lease and lasts until the incident ends. Only a free resource can be leased, so
-	// the action disrupts nothing and is not charged to the mesh's action budget. If several hosts want the lease, one gets
-	// it.
+	// leased marks an action that holds a resource under a lease, such as claiming an IP address. It lasts until the rule's
+	// condition clears. If several hosts want the lease, only one gets it. Taking an unused resource disrupts nothing, so it
+	// does not count against the mesh's limit on actions.
 	leased bool
 }
 
 var operations = map[string]operation{
 	"emit":       {class: ClassTell},
 	"webhook":    {class: ClassTell, rank: 1},
-	"cordon":     {class: ClassTell, rank: 1}, // cordon only declares the host unfit; see Engine.Cordons
+	"cordon":     {class: ClassTell, rank: 1}, // disrupts nothing itself, since it only marks the host as unfit; see Engine.Cordons
 	"signal":     {class: ClassA, rank: 2, onApp: true},
 	"throttle":   {class: ClassA, rank: 3, onApp: true},
 	"run":        {class: ClassA, rank: 4, durable: true},
@@ -82,22 +82,22 @@ type Rung struct {
 	unit string
 }
 
-// Class returns the class of the step's action.
+// Class returns how far this escalation step reaches: it only notifies, acts on this host, or acts mesh-wide.
 func (r *Rung) Class() Class { return r.op.class }
 
-// Leased reports whether the step needs a lease. Its action then lasts until the
-// incident ends or Engine.Lapsed is called.
+// Leased reports whether this escalation step holds a resource under a lease, as claiming an IP address does. The resource
+// is held until the rule's condition clears or the lease is lost.
 func (r *Rung) Leased() bool { return r.op.leased }
 
-// needsExclusiveTarget reports whether the step needs its target exclusively. Notifications and
-// leased actions do not.
+// needsExclusiveTarget reports whether no other action may run on the same target during this escalation step. That is true
+// of all steps except notifications and address claims.
 func (r *Rung) needsExclusiveTarget() bool { return r.op.class != ClassTell && !r.op.leased }
 
-// String prints the step as users write it: restart("web").
+// String returns the actions of this escalation step as users write them, such as restart("web").
 func (r *Rung) String() string { return r.text }
 
-// groupIntoSteps groups the actions of a rule into steps. A notification joins the next action
-// that changes something, or forms a last step of its own.
+// groupIntoSteps splits a rule's actions into escalation steps. Each action that is more than a notification ends a step.
+// For example, [emit, restart, evict, webhook] gives three steps: emit with restart, then evict, then webhook.
 func groupIntoSteps(list []intent.Action) []Rung {
 	var out []Rung
 	var tell []intent.Action
@@ -169,7 +169,7 @@ const (
 	refusalRepeatInterval   = time.Minute      // minimum time between two reports that an action is refused for the same reason
 	maxIneffectiveActions   = 2                // after this many ineffective tries of a step, the rule escalates or turns off
 	crashLoopThreshold      = 5                // exits of a copy in a row after which an operator is alerted
-	selfDoubtDuration       = time.Minute      // how long a host distrusts its view of others after a pause
+	selfDoubtDuration       = time.Minute      // how long a host distrusts its view of other hosts after its own process has stalled
 	pauseThreshold          = 2 * time.Second  // a host that was paused for longer than this distrusts its view of other hosts
 	announcementWait        = 2 * time.Second  // how long a mesh-wide action waits to hear whether other hosts want the same
 	announceInterval        = 10 * time.Second // how often pending actions are announced to other hosts

@@ -1,11 +1,11 @@
 package reflexes
 
-// evaluationAgenda queues the rule instances that need work: an evaluation now, an evaluation at a deadline, or the
-// proposal of an action.
+// evaluationAgenda is the engine's work queue. It holds the rule instances that must be evaluated now, those that must be
+// evaluated later, and those that are ready to act.
 type evaluationAgenda struct {
 	toEvaluate []*ruleInstance // instances to evaluate before the current call of the engine returns
 	heap       deadlineHeap    // instances to evaluate later, ordered by deadline
-	toPropose  []*ruleInstance // instances whose actions are to be proposed in the next Engine.Step
+	toPropose  []*ruleInstance // rule instances that are ready to act; the next Engine.Step returns their actions
 	nextStep   Boot            // when the next Step is due; see Engine.Wake
 }
 
@@ -28,7 +28,7 @@ func (a *evaluationAgenda) queueReadersOf(c *varCell) {
 	}
 }
 
-// queueProposal queues an instance whose action is to be proposed in the next Step.
+// queueProposal marks a rule instance as ready to act. The next Engine.Step proposes its action to the engine's caller.
 func (a *evaluationAgenda) queueProposal(inst *ruleInstance) {
 	if !inst.proposalQueued {
 		inst.proposalQueued = true
@@ -51,8 +51,8 @@ func (a *evaluationAgenda) updateNextStep(now Boot) {
 // deadlineHeap is a min-heap of rule instances, ordered by the time of their next evaluation.
 type deadlineHeap []*ruleInstance
 
-// set schedules an instance for the given time, by inserting or moving it. The special time never removes the instance from
-// the heap.
+// set schedules a rule instance for the given deadline, by inserting or moving it. If the deadline is the constant `never`,
+// the instance is removed from the heap.
 func (h *deadlineHeap) set(inst *ruleInstance, at Boot) {
 	inst.wakeAt = at
 	i := inst.heapIndex

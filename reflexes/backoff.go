@@ -65,8 +65,8 @@ func (t *targetState) nextRestartAllowed(seed uint64) Boot {
 }
 
 // backoff returns the wait after the given number of consecutive actions. The jitter, from 0 to 1, shortens the wait by up
-// to a half. Once the wait has reached maxBackoff, it is shortened by at most a fortieth, because more would only add
-// restarts to a crash loop.
+// to 50%. At maxBackoff it shortens it by at most 2.5%, so that a copy in a long crash loop is not restarted needlessly
+// often.
 func backoff(streak int, jitter float64) time.Duration {
 	if streak > 16 || firstBackoff<<(streak-1) >= maxBackoff {
 		return maxBackoff - time.Duration(jitter*float64(maxBackoff)/40)
@@ -110,8 +110,8 @@ func (tt *targetTable) state(t Target) *targetState {
 	return ts
 }
 
-// recordExternalRestart records the time of a copy's restart, if the fact f reports one that no reflex caused. It compares with the
-// old restart count in c, so it must be called before c is updated.
+// recordExternalRestart records when a copy was restarted by something other than a reflex rule. It detects this by a rise
+// in the copy's restart count. Call it before the new reading is stored.
 func (tt *targetTable) recordExternalRestart(now Boot, c *varCell, f *Fact, value Value) {
 	if c.id != AppRestarts || f.Cause.Kind == CauseAct || !c.value.Known() || value.AsInt() <= c.value.AsInt() {
 		return
@@ -148,9 +148,9 @@ func (tt *targetTable) checkBlocked(now Boot, inst *ruleInstance, ts *targetStat
 	return ReasonNone, 0
 }
 
-// checkBlockedByCopies returns why and until when the copies of an app block an action on the whole app. One copy with a
-// running or just finished action is enough to block it. Back-offs block it only if every copy has one, so that one crash
-// loop does not delay help for the other copies.
+// checkBlockedByCopies checks whether an action on a whole app must wait because of earlier actions on its copies. It
+// returns the reason and the time to retry. The action waits if any copy has a running or just finished action. It also
+// waits if all copies are in back-off. One crash-looping copy therefore does not delay the repair of the others.
 func (tt *targetTable) checkBlockedByCopies(now Boot, inst *ruleInstance, app string) (why Reason, until Boot) {
 	free, soonest := false, never
 	for t := range tt.known {
@@ -179,8 +179,8 @@ func (tt *targetTable) checkBlockedByCopies(now Boot, inst *ruleInstance, app st
 	return why, until
 }
 
-// checkSingleTarget returns why and until when no action may be taken on a single target: another action is under way, the
-// last one has just ended, or the back-off has not passed.
+// checkSingleTarget checks whether an action on one target must wait, and returns the reason and the time to retry. It must
+// wait if another action is running or has just ended, or if the target is in back-off.
 func (tt *targetTable) checkSingleTarget(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
 	if ts.activeAction != 0 && ts.actor != inst {
 		return ReasonBusy, now + time.Second

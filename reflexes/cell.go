@@ -10,9 +10,9 @@ type varCell struct {
 	target    Target
 	value     Value
 	at        Boot          // when the value was observed
-	cause     Cause         // cause of the value
-	change    uint64        // sequence number of the last change, across all cells
-	minMaxAge time.Duration // shortest maximum age that any reading rule allows for the value; 0: no limit
+	cause     Cause         // what brought this value about, such as a user's request or a rule's action
+	change    uint64        // sequence number of the last change; shows which of two variables changed later
+	minMaxAge time.Duration // the strictest limit that any rule sets on the value's age; 0: no limit
 	// readers are the rule instances whose conditions read this variable. edgeReaders are the instances to evaluate at each
 	// increment, if the variable is a counter.
 	readers     []*ruleInstance
@@ -26,8 +26,8 @@ func (c *varCell) isExpired(now Boot) bool {
 	return age > 0 && now-c.at > age
 }
 
-// health reports whether the cell's target is healthy. ok is false if the cell's variable or value does not show
-// health.
+// health interprets the variable's value as the health of the copy, app or unit that it describes. The second result is
+// false if the value says nothing about health.
 func (c *varCell) health() (healthy, ok bool) {
 	switch c.id {
 	case AppReady:
@@ -42,11 +42,11 @@ func (c *varCell) health() (healthy, ok bool) {
 	return false, false
 }
 
-// incrementWindow counts the increments (edges) of a counter within a sliding time window. Edges that are closer
-// together than a 32nd of the window share one entry.
+// incrementWindow counts events, such as exits, within a sliding time window. Events that are closer together than a 32nd of
+// the window share one bucket.
 type incrementWindow struct {
 	per     time.Duration
-	buckets [40]incrementBucket // recent increments, the oldest first; only the first n entries are in use
+	buckets [40]incrementBucket // recent events, the oldest first; only the first n entries are in use
 	n       int
 }
 
@@ -85,7 +85,7 @@ func (w *incrementWindow) count(now Boot) int64 {
 	return n
 }
 
-// nextExpiry returns when the oldest increments leave the window, or 0 if the window is empty.
+// nextExpiry returns when the oldest events drop out of the sliding window, or 0 if the window is empty.
 func (w *incrementWindow) nextExpiry(now Boot) Boot {
 	for _, m := range w.buckets[:w.n] {
 		if now-m.at < w.per {
@@ -103,7 +103,7 @@ type cellKey struct {
 // cellTable holds the latest values of all variables.
 type cellTable map[cellKey]*varCell
 
-// get returns the cell of a variable, and creates it if needed.
+// get returns the state of one variable of a target, and creates it if needed.
 func (cs cellTable) get(id VarID, t Target) *varCell {
 	k := cellKey{id, t}
 	c := cs[k]
@@ -117,8 +117,8 @@ func (cs cellTable) get(id VarID, t Target) *varCell {
 	return c
 }
 
-// cellForRule returns the cell from which a rule for target t reads a variable. That may be a cell of the host, or of the
-// copy's app.
+// cellForRule returns the state of a variable as seen by a rule for target t. The variable may have a wider scope than the
+// rule: a rule for a copy can also read variables of its app and of the host.
 func (cs cellTable) cellForRule(id VarID, t Target) *varCell {
 	switch s := id.Info().Scope; {
 	case s == ScopeHost:
@@ -129,7 +129,8 @@ func (cs cellTable) cellForRule(id VarID, t Target) *varCell {
 	return cs.get(id, t)
 }
 
-// healthOf returns the cell that shows a target's health, or nil.
+// healthOf returns the variable that shows whether a target is healthy, such as a copy's readiness. It returns nil if there
+// is no such variable with a known value.
 func (cs cellTable) healthOf(t Target) *varCell {
 	var id VarID
 	switch t.Scope {

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Cordons returns the sorted names of the rules whose incidents have reached a step with cordon(). A cordon is a
-// state, not an event: the caller keeps the host out of service for as long as the list is not empty.
+// Cordons returns the sorted names of the rules that currently cordon this host. These are the active rules that have
+// escalated as far as a cordon() action. The caller must keep the host out of service for as long as the list is not empty.
 func (e *Engine) Cordons(now Boot) (rules []string) {
 	now = max(now, e.now)
 	for _, inst := range e.rules.instances {

@@ -23,8 +23,9 @@ const (
 // State is the state of a rule for one target.
 type State uint8
 
-// The states, in the order in which a rule goes through them. StateExhausted is like StateFiring, but the rule acts less
-// often and alerts an operator. StateOff lasts until the condition is over or an operator resets the rule.
+// The states of a rule, in the order in which it goes through them. A rule that has acted too often enters StateExhausted,
+// where it slows down and alerts an operator. A rule whose actions do not help gives up and enters StateOff. It stays there
+// until its condition clears or an operator resets it.
 const (
 	StateInactive  State = iota
 	StatePending         // the condition holds, not yet for long enough
@@ -51,13 +52,13 @@ type Config struct {
 	Disabled map[string]string
 }
 
-// Engine evaluates rules over facts. It is a state machine that reads no clock, never
-// blocks and performs no action. It is not safe for concurrent use.
+// Engine evaluates rules against sensor readings. It is a state machine that reads no clock, never blocks and performs no
+// action. It is not safe for concurrent use.
 //
-// The owner calls Step whenever it has new facts, and also at the wake time that the last Step returned. It passes each
-// Firing to Permit just before acting. It records and performs a permitted action, and then calls Done. After any of these
-// calls, it should publish the result of TakeOutcomes, journal that of TakeRecords, and read the wake time again. A returned
-// slice is valid until the same method is called again.
+// The caller drives the engine in a loop. It calls Step when new readings arrive or the wake time is reached. For each
+// proposed action, it asks Permit just before acting. If permitted, it records the action, performs it and calls Done. Any
+// of these calls can change the wake time and produce output. TakeOutcomes returns the events to publish, and TakeRecords
+// returns the records to write to the journal. A returned slice is valid until the same method is called again.
 type Engine struct {
 	config Config
 
@@ -77,18 +78,18 @@ type Engine struct {
 	started           bool // Engine.Step has been called at least once
 	snapshotLost      bool // the saved state was unreadable, so all rate limits start exhausted
 	hasUnknownTargets bool // at least one target is still tracked although none of its variables has a value
-	fullReportedAt    Boot // when it was last reported that there are too many targets
+	fullReportedAt    Boot // when the engine last warned that it cannot track any more targets
 	firings           []Firing
-	changes           uint64 // the last sequence number given to a change of a cell
-	proposals         uint64 // last ID of a proposal
-	lastAction        ActID  // last ID of an action
+	changes           uint64 // sequence number of the latest change to any variable
+	proposals         uint64 // ID of the most recently proposed action
+	lastAction        ActID  // the most recently assigned action ID
 	stats             Stats
 }
 
 // Stats holds the counters of an engine.
 type Stats struct {
 	Judged  uint64 // evaluations of rules
-	Refused uint64 // facts rejected as invalid for their variable, or because the engine was full
+	Refused uint64 // sensor readings dropped because they were invalid or a memory limit was reached
 }
 
 // NewEngine returns an engine without rules.
@@ -121,23 +122,23 @@ type Firing struct {
 	On     Target // the action's target
 	Rung   *Rung
 	Class  Class
-	Facts  []Fact // the facts that the rule read
-	Sensed Boot   // when the newest of the facts was observed
+	Facts  []Fact // the sensor readings that the rule's condition used
+	Sensed Boot   // when the newest of the rule's sensor readings was taken
 	Stage  uint64 // identifies the staged rollout of the rule's version (Staging.ID)
 	Dry    bool   // the action is only reported, not performed
-	// Held is set while this host waits for other hosts to act on the same rule first. The caller should then not reserve a
-	// copy in the disruption budget, because the host whose turn it is may need that budget.
+	// Held is set while this host waits for other hosts to try the rule's action first. Meanwhile the caller should not use
+	// up any of the app's disruption budget, because those hosts may need it.
 	Held bool
-	// Awaited lists the hosts that act on the rule first, and whose result this host waits for. The caller must add each
-	// unreachable one to Authority.Others, with PhaseLost.
+	// Awaited lists the hosts that try this action before this host may. If one of them becomes unreachable, the caller must
+	// report that to the engine, by listing the host in Authority.Others with PhaseLost.
 	Awaited []string
 
 	id   uint64
 	inst *ruleInstance
 }
 
-// Step applies facts. It returns the rules that fire, and the time of the next Step if
-// no facts arrive earlier.
+// Step feeds new sensor readings to the rules, and returns the actions that they propose. It also returns when Step must be
+// called again if no readings arrive before then.
 func (e *Engine) Step(now Boot, facts []Fact) ([]Firing, Boot) {
 	now = e.advanceClock(now)
 	e.firings = e.firings[:0]
@@ -160,8 +161,8 @@ func (e *Engine) Step(now Boot, facts []Fact) ([]Firing, Boot) {
 	return e.firings, e.Wake()
 }
 
-// Wake returns when Step must next be called if no facts arrive earlier. If that time has been reached, Step is due at once.
-// Any other method of the engine may make the time earlier.
+// Wake returns when Step must next be called if no readings arrive earlier. If that time has been reached, Step is due at
+// once. Any other method of the engine may make the time earlier.
 func (e *Engine) Wake() Boot { return e.agenda.nextStep }
 
 // advanceClock moves the engine's time to now, but never backwards, and returns it.
@@ -179,8 +180,8 @@ func (e *Engine) detectPause(now Boot) {
 	e.started = true
 }
 
-// Doubts returns the end of the period, after a pause of this host, in which it distrusts its view of other hosts. If that
-// time has been reached, the host trusts its view.
+// Doubts returns until when this host ignores its readings about other hosts. It does so for a while after it has stalled,
+// because the others then wrongly appear to have been silent. A time in the past means that the readings are trusted.
 func (e *Engine) Doubts() Boot { return e.guard.doubtUntil }
 
 // evaluate evaluates all queued rule instances, and updates the time of the next Step.
@@ -234,8 +235,8 @@ func boolToInt(b bool) int {
 // TakeOutcomes returns the outcomes since its last call.
 func (e *Engine) TakeOutcomes() []Outcome { return e.outbox.take() }
 
-// TakeRecords returns the journal records made since its last call, in order. The facts in a record that Engine.Permit made
-// are valid only until the next call of the engine.
+// TakeRecords returns the journal records made since its last call, in order. A record of a permitted action shares its
+// slice of sensor readings with the engine, so use it before calling the engine again.
 func (e *Engine) TakeRecords() []Record { return e.journal.take() }
 
 // SetRules replaces the rules. A rule with the same name and hash keeps its state. The caller must still call Done for the
@@ -257,7 +258,8 @@ func (e *Engine) SetRules(now Boot, rules []*Rule) {
 		e.rules.list = append(e.rules.list, s)
 	}
 
-	e.snapshotLost = false // only the first rules loaded start with exhausted limits; later ones do not
+	// Rules loaded from now on are new, so the loss of the saved rate limits does not affect them.
+	e.snapshotLost = false
 	for _, s := range old {
 		s.gone = true
 		for k, inst := range e.rules.instances {
@@ -338,7 +340,8 @@ func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 func (e *Engine) dropInstance(k instanceKey, inst *ruleInstance) {
 	inst.dropped = true
 	if inst.onTrial && inst.currentStep().Do.Op == "evict" {
-		inst.shared.turn.provenUntil = e.now + turnExemption // the evicted copy has left this host, so the action has helped
+		// The copy is gone, so the eviction worked. For a while, this host may repeat it without waiting for other hosts.
+		inst.shared.turn.provenUntil = e.now + turnExemption
 	}
 
 	e.agenda.heap.set(inst, never)
@@ -361,12 +364,12 @@ func (e *Engine) dropInstance(k instanceKey, inst *ruleInstance) {
 	if ts := inst.actionTarget; ts != nil && ts.actor == inst {
 		ts.actor = nil
 		if inst.state != StateActing {
-			ts.activeAction = 0 // free the target: the action was only proposed, and will never start
+			ts.activeAction = 0 // this action will never start, so let other rules act on the target
 		}
 	}
 }
 
-// timeSince returns the time that has passed since at. If at is unset, it returns the maximum duration, never.
+// timeSince returns the time that has passed since start. If start is unset, it returns the largest possible duration.
 func timeSince(now, at Boot) time.Duration {
 	if at == unset {
 		return never

@@ -18,7 +18,7 @@ type Explanation struct {
 	Muted   time.Duration `json:"muted,omitempty"`   // remaining time of a maintenance mute
 	Next    string        `json:"next"`              // the next action
 	Rung    int           `json:"rung"`              // index of the current step in the rule's escalation
-	Tries   int           `json:"tries"`             // how often the current step has acted without improvement
+	Tries   int           `json:"tries"`             // how often the current action has been tried without improvement
 	Backoff time.Duration `json:"backoff,omitempty"` // the time until the target may be acted on
 	Streak  int           `json:"streak,omitempty"`  // actions on the target since it was last stable
 	Left    int           `json:"left,omitempty"`    // actions left within the rule's limit

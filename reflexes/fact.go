@@ -20,15 +20,15 @@ func Int(i int64) Value { return expr.Int(i) }
 // Float wraps f in a Value. NaN becomes the unknown value.
 func Float(f float64) Value { return expr.Float(f) }
 
-// Text wraps s in a Value. Producers of facts should reuse a few existing strings, to avoid allocations.
+// Text wraps s in a Value. Sensors should reuse a few existing strings, to avoid allocations.
 func Text(s string) Value { return expr.String(s) }
 
 // Boot is an instant on the boot clock: the time since this host booted, including time spent in suspend. Reflexes
 // never use the wall clock.
 type Boot = time.Duration
 
-// Scope is a kind of target. A variable belongs to one scope, and a rule has one state
-// machine for each target of its scope.
+// Scope is the kind of object that a rule or variable is about, such as a host, a copy or a disk. A rule is evaluated
+// separately for each object of that kind.
 type Scope uint8
 
 // The scopes. ScopeApp is all copies of an app on this host, ScopeCopy one of
@@ -54,7 +54,7 @@ func (s Scope) String() string {
 	return fmt.Sprintf("scope %d", uint8(s))
 }
 
-// Target is the subject of facts and of actions, such as the host, a copy or a network link. It is comparable.
+// Target is the object that a reading or an action is about, such as the host, a copy or a network link. It is comparable.
 type Target struct {
 	Scope Scope
 	// Name is "" for the host, "web" for an app, "web/2" for a copy, "eth0" for a link, the
@@ -109,17 +109,18 @@ func (t Target) app() string {
 	return ""
 }
 
-// CauseKind classifies the cause of a fact.
+// CauseKind says who caused an observed change: a user, a rollout or a rule's action.
 type CauseKind uint8
 
-// The kinds of cause. A fact with CauseNone can trigger any rule. A fact with CauseAct or CauseChain triggers only
-// rules that are not in its chain of causes, and only if that chain is short. The other kinds trigger no rule.
+// The cause of a change decides which rules may react to it. Any rule may react if no cause is known. No rule reacts to a
+// user's request or a rollout. A change caused by rules can trigger only other rules, and only up to maxChainDepth, which
+// prevents feedback loops.
 const (
 	CauseNone      CauseKind = iota // no known cause
 	CauseRequested                  // a user's stop, restart or drain
 	CauseDeploy                     // a rollout, move or update by the mesh
-	CauseAct                        // an action of a reflex on this host; see Cause.Act
-	CauseChain                      // actions of reflexes on any host; see Cause.Chain
+	CauseAct                        // an action of a rule on this host; see Cause.Act
+	CauseChain                      // a sequence of actions by rules on any host; see Cause.Chain
 )
 
 var causeNames = [...]string{"", "requested", "deploy", "act", "chain"}
@@ -132,12 +133,12 @@ func (k CauseKind) String() string {
 	return fmt.Sprintf("cause %d", uint8(k))
 }
 
-// Cause is the origin of a fact.
+// Cause says what brought about an observed change, such as the user's request that made a copy exit.
 type Cause struct {
 	Kind CauseKind
-	Act  ActID `json:",omitempty"` // the action that caused the fact; set only if Kind is CauseAct
-	// Chain lists, for CauseChain, the rules whose actions led to the fact, in order and
-	// separated by commas.
+	Act  ActID `json:",omitempty"` // the action that caused the change; set only if Kind is CauseAct
+	// Chain lists the rules whose actions led to the change, in order and separated by commas. It is set only for
+	// CauseChain.
 	Chain string `json:",omitempty"`
 }
 
@@ -145,22 +146,22 @@ type Cause struct {
 // as the engine's state is kept.
 type ActID uint64
 
-// Fact is one observation of one variable of one target. Facts are idempotent: a sense
-// may repeat one, also after a restart.
+// Fact is one measured value of one variable of one target. It is idempotent: a sensor may safely send the same reading
+// again, even after a restart.
 //
-// Single events ("edges"), such as an exit or a link going down, are reported by a counter: a variable with Var.Edge set,
-// whose value is the target's total so far. Dropping or merging facts therefore loses no event: a rise by three means three
-// events, with details only for the last. A counter that falls was reset. The facts with those details (see Var.With) come
-// directly before their counter, with the same timestamp.
+// Events, such as exits, are reported as a running total (see Var.Edge). So no event is lost if readings are dropped or
+// merged: a rise by three means three events. A falling total means that the counter was reset. Details of the latest event,
+// such as its exit code, are separate readings (see Var.With). They must come directly before the total, with the same
+// timestamp.
 type Fact struct {
 	Var    VarID
 	Target Target
-	Value  Value // the zero Value makes the variable Unknown at once
+	Value  Value // the zero Value makes the variable unknown at once
 	At     Boot  // when the value was observed, not when it was delivered
 	Cause  Cause
 }
 
-// String formats the fact as it is written in a replay script (a story): "copy:web/2 exit.count = 3".
+// String formats the reading as it is written in a replay script: "copy:web/2 exit.count = 3".
 func (f Fact) String() string {
 	s := fmt.Sprintf("%s %s = %s", f.Target, f.Var, f.Value)
 	switch f.Cause.Kind {
@@ -187,7 +188,7 @@ type Exit struct {
 	Cause  Cause
 }
 
-// Facts appends the facts of e in the order that the engine requires.
+// Facts converts the exit to sensor readings and appends them to dst. The exit counter comes last, as the engine requires.
 func (e Exit) Facts(to []Fact) []Fact {
 	t := CopyTarget(e.Copy)
 	code, signal := Int(e.Code), Text(e.Signal)

@@ -1,8 +1,8 @@
 package reflexes
 
-// selfDoubtGuard makes a host distrust observations that may be its own fault ("self-doubt"). A starved or paused host sees
-// timeouts and silence that it has caused itself, so the guard turns such facts into Unknown. After a pause the host
-// also takes no mesh-wide action.
+// selfDoubtGuard hides readings that may be caused by this host's own condition. A starved or stalled host sees timeouts and
+// silent peers although nothing else has failed. Rules see such readings as unknown. After a stall, the host also takes no
+// mesh-wide action for a while.
 type selfDoubtGuard struct {
 	cells  cellTable
 	agenda *evaluationAgenda
@@ -60,13 +60,14 @@ var (
 	pressureLimits = [...]float64{cpuPressureLimit, memoryPressureLimit, ioPressureLimit}
 )
 
-// isUnreliableUnderHostLoad reports whether the guard turns a variable into Unknown while the host is under resource pressure.
+// isUnreliableUnderHostLoad reports whether a variable depends on health checks, which can time out merely because this host
+// is overloaded.
 func isUnreliableUnderHostLoad(id VarID) bool {
 	return id == CheckFailures || id == CheckTimeouts || id == AppReady
 }
 
-// isAboutOtherHosts reports whether a variable describes other hosts, so that the guard turns it into Unknown after a pause
-// of this host.
+// isAboutOtherHosts reports whether a variable describes other hosts. Such variables are ignored for a while after this host
+// has stalled.
 func isAboutOtherHosts(id VarID) bool {
 	switch id {
 	case PeerState, PeerRTT, PeersFailed, PeersSick, PeersAlive, LeaderSilent, LeaderKnown:

@@ -1,16 +1,16 @@
 package reflexes
 
-// Inbox buffers facts between two steps of the engine, in bounded memory. For an ordinary variable it keeps only the newest
-// value. For an event counter it keeps each increment (edge) up to a limit, and merges further ones into the last, so that
-// the total stays right.
+// Inbox buffers sensor readings between two steps of the engine, in bounded memory. For an ordinary variable it keeps only
+// the newest value. For an event counter it keeps each increment up to a limit. Further increments are merged into the last
+// one, so that the total stays right.
 //
 // It is not safe for concurrent use.
 type Inbox struct {
 	facts       []Fact
 	spare       []Fact
-	latest      map[inboxKey]int // the index in facts of each variable's newest fact
-	edges       map[inboxKey]int // number of buffered increments of each event counter
-	lastEdgeEnd int              // index in facts just past the latest fact that belongs to a counted event
+	latest      map[inboxKey]int // position of each variable's newest reading in the buffer
+	edges       map[inboxKey]int // how many events, such as exits, are buffered for each counter
+	lastEdgeEnd int              // position in the buffer just after the latest event, such as an exit
 	// Folded is how many counter increments were merged into others so far because the buffer was full. They are still
 	// counted, but conditions are not evaluated for each of them.
 	Folded uint64
@@ -29,7 +29,8 @@ func NewInbox() *Inbox {
 	return &Inbox{latest: map[inboxKey]int{}, edges: map[inboxKey]int{}}
 }
 
-// Put adds facts. A counter's increment and the facts that describe it must be passed in the same call.
+// Put adds sensor readings. All readings of one event must be passed in the same call, such as an exit code together with
+// the new exit count.
 func (b *Inbox) Put(facts ...Fact) {
 	for _, f := range facts {
 		v := f.Var.Info()
@@ -38,8 +39,8 @@ func (b *Inbox) Put(facts ...Fact) {
 			b.putCounterFact(k, f, v)
 			continue
 		}
-		// Overwrite the variable's buffered value, unless a counted event follows it: that event must be evaluated with the
-		// old value. An older value never replaces a newer one.
+		// Overwrite the variable's buffered value, unless an event such as an exit arrived after it. Rules must evaluate
+		// that event with the value that held at the time. An older value never replaces a newer one.
 		if i, waits := b.latest[k]; waits && i >= b.lastEdgeEnd {
 			if b.facts[i].At <= f.At {
 				b.facts[i] = f
@@ -51,8 +52,8 @@ func (b *Inbox) Put(facts ...Fact) {
 	}
 }
 
-// putCounterFact appends f, which is a counter's value or a detail of its last event. If maxEdges events of that counter are
-// already buffered, f replaces the last fact of its variable instead.
+// putCounterFact buffers a reading that is part of an event, such as an exit count or an exit code. If too many events of
+// that kind are buffered already, the reading overwrites the previous one of the same variable.
 func (b *Inbox) putCounterFact(k inboxKey, f Fact, v *Var) {
 	counter := k
 	if v.With != 0 {
@@ -80,11 +81,11 @@ func (b *Inbox) putCounterFact(k inboxKey, f Fact, v *Var) {
 	b.facts = append(b.facts, f)
 }
 
-// Len returns the number of buffered facts.
+// Len returns the number of buffered readings.
 func (b *Inbox) Len() int { return len(b.facts) }
 
-// Take returns the buffered facts in order of arrival, and empties the inbox. The slice
-// is valid until the next Take.
+// Take returns the buffered sensor readings in order of arrival, and empties the buffer. The slice is valid until the next
+// Take.
 func (b *Inbox) Take() []Fact {
 	out := b.facts
 	b.facts, b.spare = b.spare[:0], out

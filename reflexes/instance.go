@@ -17,7 +17,7 @@ type ruleInstance struct {
 	proposalQueued bool
 	dropped        bool
 	wakeAt         Boot
-	heapIndex      int // the index in agenda.heap; -1 if the instance is not in it
+	heapIndex      int // the index in the heap of deadlines; -1 if the instance is not in it
 
 	state         State
 	truth         expr.Truth // the last result of the rule's "when" condition
@@ -26,14 +26,14 @@ type ruleInstance struct {
 	heldFor       time.Duration
 	clearHeldFor  time.Duration
 	stateSince    Boot // when the state was entered
-	incidentStart Boot // when the incident began
+	incidentStart Boot // when the rule began to fire for the current problem
 	falseSince    Boot // start of the current period in which the condition is false; otherwise unset
 	everFalse     bool // the "when" condition has been false at least once since this engine started
-	stableAt      Boot // when the condition was last found to have been false for stablePeriod; or unset
-	unknownSince  Boot // since when the condition is Unknown; unset if it is known
+	stableAt      Boot // the latest time at which the condition had stayed false for stablePeriod; or unset
+	unknownSince  Boot // since when the condition cannot be evaluated; unset if it can
 	missingVar    VarID
-	undecided     bool     // it has been reported (as Undecided) that the condition stays unknown
-	triggerCell   *varCell // the most recently changed variable at the time the condition became true
+	undecided     bool     // a warning has been emitted that the condition cannot be evaluated
+	triggerCell   *varCell // the variable whose change is taken to have made the condition true
 
 	pendingEdges   int64 // number of triggering events that the rule has not acted on yet
 	undecidedEdges int64 // number of events for which the condition is undecided, as a variable is unknown
@@ -42,11 +42,11 @@ type ruleInstance struct {
 	step           int   // index of the current step
 	tries          int   // how often the current step has acted without improvement
 	effectChecked  bool  // the effect of the last action has been judged
-	actionLasts    bool  // the last action lasts until the incident ends; see actionLastsWholeIncident
+	actionLasts    bool  // the previous action stays in effect until the condition clears
 	lastAction     Boot  // when the last action ended, or was refused for good; unset if never
 	actionTarget   *targetState
-	proposalID     uint64 // the ID of the open proposal; 0 if there is none
-	proposedAt     Boot   // when the open proposal was made
+	proposalID     uint64 // ID of the action that awaits Engine.Permit; 0 if there is none
+	proposedAt     Boot   // when the pending action was proposed to the engine's caller
 
 	refusal        Reason
 	retryAt        Boot   // when a refused action is tried again
@@ -54,16 +54,16 @@ type ruleInstance struct {
 	refusalCount   int    // number of refusals since the last one that was reported
 	reportedAt     Boot
 	alertedAt      Boot
-	lastDryRun     dryRun // the last dry run emitted in this incident
-	skipReportedAt Boot   // time of the last report that an event was ignored because a reflex caused it
+	lastDryRun     dryRun // the last action that was reported but not performed since the rule began to fire
+	skipReportedAt Boot   // when the rule last reported that it ignored an event to avoid a feedback loop
 
-	blockedSince Boot   // since when the instance has wanted to act but was refused; unset if it is not blocked
+	blockedSince Boot   // since when the rule's action has been refused; unset if it is not blocked
 	blockedBy    Reason // the last reason for which the instance was blocked
 
-	onTrial      bool // it has tried an action that hosts take in turns, and has seen no improvement yet
+	onTrial      bool // this host has tried the action ahead of other hosts, and sees no improvement yet
 	lastFailed   bool // the last action ended with an error
 	targetAbsent bool // the last action had nothing to act on
-	resumed      bool // the instance wanted to act when the previous agent ended, and has not acted since
+	resumed      bool // an action was pending when the agent restarted, and has not run since
 }
 
 // dryRun is an action that was only reported, because its rule is in observe mode or not yet in force on this host.
@@ -72,8 +72,7 @@ type dryRun struct {
 	reason         Reason
 }
 
-// addInput registers the instance as a reader of c. The condition of an edge-triggered rule is not evaluated again just
-// because another variable changes.
+// addInput subscribes the rule to changes of a variable. It also records how old the rule allows the variable's value to be.
 func (inst *ruleInstance) addInput(c *varCell) {
 	if slices.Contains(inst.view.cells, c) {
 		return
@@ -107,7 +106,7 @@ func (inst *ruleInstance) wantsToAct() bool {
 
 func (inst *ruleInstance) conditionHolds() bool { return inst.truth == expr.True }
 
-// deadline returns when the instance must next be evaluated, even if no new facts arrive.
+// deadline returns when the instance must next be evaluated, even if no new readings arrive.
 func (inst *ruleInstance) deadline(now Boot) Boot {
 	at := never
 	sooner := func(t Boot) {
@@ -146,8 +145,8 @@ func (inst *ruleInstance) deadline(now Boot) Boot {
 	return at
 }
 
-// visitStablePeriodDeadlines calls visit with each time at which a stable period (a minute without the fault) may be
-// complete.
+// visitStablePeriodDeadlines passes to the callback each time at which to check whether the target has recovered. A target
+// counts as recovered once it has had no problem for stablePeriod.
 func (inst *ruleInstance) visitStablePeriodDeadlines(now Boot, visit func(Boot)) {
 	visit(inst.lastAction + stablePeriod)
 	if inst.falseSince != unset {
@@ -162,7 +161,8 @@ func (inst *ruleInstance) visitStablePeriodDeadlines(now Boot, visit func(Boot))
 	}
 }
 
-// visitConditionDeadlines calls visit with each time at which a level-triggered rule may change without new facts.
+// visitConditionDeadlines passes to the callback each time at which a level-triggered rule can change merely because time
+// passes. For example, a reading expires, or the rule's "for" duration ends.
 func (inst *ruleInstance) visitConditionDeadlines(now Boot, visit func(Boot)) {
 	if inst.state == StatePending && inst.truth == expr.True {
 		visit(inst.evaluatedAt + min(inst.rule.holdFor-inst.heldFor, evaluateInterval))
@@ -210,7 +210,8 @@ func (inst *ruleInstance) cause(now Boot) Cause {
 	if len(inst.rule.edgeCounters) > 0 {
 		return inst.edgeCause
 	}
-	// If an action changed the triggering value, that action counts as the cause only for stablePeriod.
+	// The cause is whatever changed the variable that triggered the rule. An earlier action counts as the cause only within
+	// stablePeriod of that change.
 	if c := inst.triggerCell; c != nil && (c.cause.Kind != CauseAct || now-c.at < stablePeriod && now-inst.incidentStart < stablePeriod) {
 		return c.cause
 	}
@@ -225,7 +226,8 @@ func (inst *ruleInstance) withdrawProposal() {
 	}
 }
 
-// awaitsLeader reports whether the instance waits for a budget token or a permit from the leader.
+// awaitsLeader reports whether the rule's action is waiting for the leader's approval, or for room under the mesh-wide rate
+// limit.
 func (inst *ruleInstance) awaitsLeader() bool {
 	return inst.refusal == ReasonTokens || inst.refusal == ReasonDeadMan || inst.refusal == ReasonAsking
 }

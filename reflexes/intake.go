@@ -10,7 +10,7 @@ var windowVarsByCounter = func() (out [len(varTable)][]VarID) {
 	return out
 }()
 
-// applyFact applies one fact and marks the instances that need evaluation.
+// applyFact stores one sensor reading, and queues the rules that depend on it for evaluation.
 func (e *Engine) applyFact(now Boot, f *Fact) {
 	v := f.Var.Info()
 	value, fits := f.Value.Convert(v.Type)
@@ -80,11 +80,11 @@ func (e *Engine) applyCounterTotal(now Boot, c *varCell, at Boot, total Value, c
 		if total.Known() {
 			w.value = Int(0) // only marks the variable as known; the count itself is in w.window
 		}
-		// Do not count an event whose chain of causes already has two actions, since no rule may react to it. Counting it
-		// would make rules emit further events, which would be counted in turn, without end.
+		// Count only events that rules may react to. In particular, skip an event that results from too many rules
+		// triggering one another. Counting it could trigger yet another rule, in an endless loop.
 		if n > 0 && (cause.Kind == CauseNone || cause.Kind == CauseChain && causeChainDepth(cause.Chain) < maxChainDepth) {
 			w.window.add(at, n)
-			w.cause = cause // a rule that reacts to the count extends this event's chain of causes
+			w.cause = cause // pass on the event's cause, so that feedback loops are still detected
 		}
 		e.agenda.queueReadersOf(w)
 	}

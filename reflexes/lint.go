@@ -20,7 +20,7 @@ const (
 	LintSelfTrigger LintKind = "self-trigger" // the rule's action makes its own condition true
 	LintUnreachable LintKind = "unreachable"  // the rule never clears, or never reaches a step
 	LintCaps        LintKind = "caps"         // the rule's limit has no effect
-	LintUnknown     LintKind = "unknown"      // the rule names an undeclared app or sense; found by the function Unknown
+	LintUnknown     LintKind = "unknown"      // the rule refers to an app or sensor that is not declared
 )
 
 // Finding is a mistake in a rule, with a remedy.
@@ -40,9 +40,9 @@ func (f Finding) Problem() intent.Problem {
 	return intent.Problem{Path: f.Path, Why: f.Why + "; " + f.Fix}
 }
 
-// Lint finds mistakes in rules that compile, within each rule and between rules. Pass
-// all rules of the mesh, so that a new rule is compared with the existing ones. The
-// result is deterministic. A condition with too many cases is skipped.
+// Lint finds logical mistakes that the compiler accepts, such as a condition that is never true, or two rules that undo each
+// other. Pass all rules of the mesh, so that a new rule is compared with the existing ones. The result is deterministic.
+// Lint tests conditions on sample values, and skips any that would need too many combinations.
 func Lint(rules []*Rule) []Finding {
 	l := linter{triesLeft: maxTotalCombinations}
 	for _, r := range rules {
@@ -100,7 +100,8 @@ func (r *Rule) fieldPathOfStep(step *Rung) string {
 	return fmt.Sprintf("act[%d]", slices.IndexFunc(r.source.Act, func(a intent.Action) bool { return a.Op == step.Do.Op && a.Target == step.Do.Target }))
 }
 
-// checkUnreachable finds rules that never clear or never reach a step.
+// checkUnreachable warns about a rule whose recovery condition cannot work, and about actions that a rule can never escalate
+// to.
 func (l *linter) checkUnreachable() {
 	r := l.rule
 	if r.clear != nil {
@@ -153,7 +154,7 @@ type varChange struct {
 	op    string
 	id    VarID
 	value Value // the variable's new value; the zero Value means "anything higher than before"
-	brief bool  // the change lasts only until the copy is healthy again
+	brief bool  // the variable keeps its new value only until the copy is healthy again
 }
 
 var varChangesByAction = []varChange{

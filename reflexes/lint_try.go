@@ -38,7 +38,7 @@ func (v *varAssignment) exampleText(apart map[VarID]bool, ids []VarID) string {
 	return ", as with " + strings.Join(words, ", ")
 }
 
-// isAlways reports whether a condition evaluates to want for all possible values of its variables.
+// isAlways reports whether a condition has the expected result for all possible values of its variables.
 func (l *linter) isAlways(want expr.Truth, c *expr.Condition) bool {
 	same := true
 	decided := l.tryCombinations([]*expr.Condition{c}, nil, func(t []expr.Truth, _ *varAssignment) bool {
@@ -48,9 +48,9 @@ func (l *linter) isAlways(want expr.Truth, c *expr.Condition) bool {
 	return decided && same
 }
 
-// tryCombinations evaluates the conditions for each combination of sample values of their variables, and calls visit with
-// the results until it returns false. The conditions share each variable's value, unless the variable is marked as
-// independent. It returns false, without trying any, if there are too many combinations.
+// tryCombinations evaluates the conditions for each combination of sample values, and passes the results to the callback.
+// The callback can stop the search by returning false. All conditions see the same value of a variable, unless the variable
+// is marked as independent. If there are too many combinations, none is tried, and only then is the result false.
 func (l *linter) tryCombinations(list []*expr.Condition, independent map[VarID]bool, visit func([]expr.Truth, *varAssignment) bool) bool {
 	type slot struct {
 		id     VarID

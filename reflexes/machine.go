@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// stateMachine moves rule instances through their states. It queues the instances that want to act on the agenda, and emits
-// an outcome for each transition.
+// stateMachine moves rule instances through their states. It queues those that are ready to act, and reports their
+// transitions as outcomes.
 type stateMachine struct {
 	cells   cellTable
 	targets *targetTable
@@ -17,7 +17,7 @@ type stateMachine struct {
 	outbox  *outbox
 }
 
-// evaluate advances an instance, given the facts known at now.
+// evaluate advances the state of a rule instance, given the current sensor readings.
 func (m *stateMachine) evaluate(now Boot, inst *ruleInstance) {
 	if len(inst.rule.edgeCounters) > 0 {
 		m.evaluateEdgeRule(now, inst)
@@ -56,8 +56,8 @@ func (m *stateMachine) evaluateLevelRule(now Boot, inst *ruleInstance) {
 	m.endIncidentIfCleared(now, inst)
 }
 
-// noteStablePeriod records the time if the condition has been false for at least stablePeriod. In that case it also resets
-// the back-off of the action's target, if no variable shows that target's health.
+// noteStablePeriod records that the problem is over, once the rule's condition has stayed false for stablePeriod. Some
+// targets, such as disks, have no health status that could reset their back-off. For those, the back-off is reset here.
 func (inst *ruleInstance) noteStablePeriod(now Boot) {
 	if inst.falseSince == unset || now-inst.falseSince < stablePeriod {
 		return
@@ -93,8 +93,9 @@ func (m *stateMachine) advanceInactive(now Boot, inst *ruleInstance) {
 	}
 }
 
-// beginIncident begins an incident. If the condition is true again within stablePeriod, the last action counts as ineffective. A
-// condition that was only briefly false proves nothing, because a restart resets many variables.
+// beginIncident starts firing a rule whose condition has become true. If the problem is back within stablePeriod, the
+// previous action counts as ineffective. A short improvement is not enough, because a restart resets many variables without
+// fixing anything.
 func (m *stateMachine) beginIncident(now Boot, inst *ruleInstance) {
 	inst.enterState(now, StateFiring)
 	inst.incidentStart, inst.clearHeldFor = now, 0
@@ -207,9 +208,9 @@ func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64
 	}
 }
 
-// skipCounterIncrement ignores a counter increment whose cause must not trigger the rule, and emits the outcome Suppressed.
-// If the increment comes from a reflex's event, it emits at most once a minute, because other rules may react to that
-// outcome too. It emits nothing for the rule's own events.
+// skipCounterIncrement reports that a rule ignores an event because of its cause, such as an exit that a user requested.
+// Such a report is itself an event that rules can react to. To prevent loops, events emitted by other rules are reported at
+// most once a minute, and the rule's own events not at all.
 func (m *stateMachine) skipCounterIncrement(now Boot, inst *ruleInstance, r Reason, c Cause) {
 	chain := m.journal.causeChain(c)
 	if c.Kind == CauseChain {
@@ -231,7 +232,9 @@ func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
 		wasUndecided := inst.undecided
 		m.onCounterIncrements(now, inst, n)
 		if inst.undecided && !wasUndecided {
-			inst.undecidedEdges = 0 // drop the events: they were reported as undecided, and it is too late to act
+			// The condition could not be evaluated for too long. Drop the waiting events, since it is too late to act on
+			// them.
+			inst.undecidedEdges = 0
 		}
 	}
 
@@ -244,9 +247,9 @@ func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
 	}
 }
 
-// isStable reports whether stablePeriod has passed since the last action, so that the next fault counts as a new one. The
-// condition of a level-triggered rule must have been false for that period. If the rule acted on its own target, the target
-// must also have been healthy.
+// isStable reports whether the problem has stayed away for stablePeriod since the last action, so that the next fault counts
+// as a new one. For a level-triggered rule, the condition must have been false for that long. If the rule acted on the same
+// object that it watches, that object must also have been healthy.
 func (m *stateMachine) isStable(now Boot, inst *ruleInstance) bool {
 	if inst.lastAction == unset {
 		return true
@@ -270,7 +273,8 @@ func (m *stateMachine) isStable(now Boot, inst *ruleInstance) bool {
 // resetSteps returns the instance to its first step.
 func (inst *ruleInstance) resetSteps() { inst.step, inst.tries, inst.effectChecked = 0, 0, true }
 
-// advanceAction advances an instance that wants to act or has acted.
+// advanceAction does the next piece of work for an active rule. It queues an action that is due, checks whether a finished
+// action helped, or repeats an alert.
 func (m *stateMachine) advanceAction(now Boot, inst *ruleInstance) {
 	switch inst.state {
 	case StateFiring, StateExhausted:
@@ -315,14 +319,14 @@ func (m *stateMachine) checkIfActionHelped(now Boot, inst *ruleInstance) {
 	}
 }
 
-// actionLastsWholeIncident reports whether the last action lasts until the incident ends. Leased actions
-// and notifications do, so an incident is notified only once.
+// actionLastsWholeIncident reports whether the previous action stays in effect until the rule's condition clears, and so is
+// not repeated. This applies to address claims and to notifications.
 func (inst *ruleInstance) actionLastsWholeIncident() bool {
 	return inst.state == StateCooling && inst.actionLasts
 }
 
-// onlyNotifies reports whether the current step of a level-triggered rule only notifies. It is also true for the rule's last
-// step if this host has nothing for that step to act on.
+// onlyNotifies reports whether a level-triggered rule can currently do no more than send notifications. There are two cases.
+// Its current escalation step has no other action, or its final step targets an app that does not run on this host.
 func (inst *ruleInstance) onlyNotifies() bool {
 	return len(inst.rule.edgeCounters) == 0 && (inst.currentStep().op.class == ClassTell || inst.targetAbsent && inst.step == len(inst.rule.Rungs)-1)
 }
@@ -354,7 +358,7 @@ func (m *stateMachine) countIneffectiveAction(now Boot, inst *ruleInstance) {
 		inst.tries = 0
 	case step.restartsExitedCopy, step.op.leased, step.op.class == ClassTell: // these actions disrupt nothing, so the rule stays on
 	case inst.targetAbsent: // the action had nothing to act on, so it has not failed
-	case inst.rule.firesOnEachEvent(): // another file change or event does not show that the action failed
+	case inst.rule.firesOnEachEvent(): // the rule is meant to fire on every event, so firing again is no sign of failure
 	default:
 		inst.pendingEdges = 0
 		inst.enterState(now, StateOff)

@@ -13,11 +13,12 @@ type mute struct {
 	why   Reason // ReasonMuted or ReasonDeploying
 }
 
-// muteTable holds the mutes, including some that have expired.
+// muteTable holds the periods in which rules may not act, because of maintenance or a deploy. Some entries may have expired.
 type muteTable map[muteKey]mute
 
-// Mute blocks actions until a time: the actions on t, those of rule if t is zero, or all actions if both are zero.
-// Muting an app mutes its copies, and muting the host mutes everything. A time in the past ends the mute.
+// Mute suppresses actions until the given time. Pass a target to mute all actions on it, a rule name to mute that rule, or
+// neither to mute everything. Muting an app also mutes its copies, and muting the host mutes everything. A time in the past
+// ends the mute.
 func (e *Engine) Mute(now Boot, rule string, t Target, until Boot, deploying bool) {
 	now = e.advanceClock(now)
 	if t == Host() {
@@ -44,7 +45,7 @@ func (e *Engine) Mute(now Boot, rule string, t Target, until Boot, deploying boo
 	e.evaluate(now)
 }
 
-// find returns why and until when a mute forbids the instance to act on t, or ReasonNone.
+// find checks whether a rule's action on t is muted. It returns the reason for the mute and its end time, or ReasonNone.
 func (ms muteTable) find(now Boot, inst *ruleInstance, t Target) (Reason, Boot) {
 	if len(ms) == 0 {
 		return ReasonNone, 0

@@ -8,11 +8,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Declared lists the apps and senses of a mesh.
+// Declared lists the names of the apps and custom sensors that are declared in a mesh.
 type Declared struct{ Apps, Senses []string }
 
-// Unknown finds the names of apps and senses that rules use, but that the mesh does not declare. They are probably typos,
-// but may be declared later.
+// Unknown reports the apps and sensors that rules refer to, but that the mesh does not declare. They are probably typos, but
+// may be declared later.
 func Unknown(rules []*Rule, mesh Declared) (found []Finding) {
 	for _, r := range rules {
 		checkName := func(path, what, name string, declared []string) {

@@ -7,7 +7,7 @@ type outbox struct {
 	journal *journal
 
 	outcomes, taken   []Outcome
-	facts, takenFacts []Fact // backing arrays of the outcomes' facts
+	facts, takenFacts []Fact // reused storage for the sensor readings that are attached to the outcomes
 }
 
 // take returns the queued outcomes, which are valid until the next take.
@@ -17,9 +17,11 @@ func (b *outbox) take() []Outcome {
 	return b.taken
 }
 
-// emit queues an outcome, with a copy of its facts. o.At must be the engine's current time.
+// emit queues a report about a rule for the engine's caller. It copies the sensor readings attached to the report. o.At must
+// be the engine's current time.
 func (b *outbox) emit(o Outcome) {
-	if o.Kind != Finished { // a Finished outcome already has the staging ID of the rule version that acted
+	// A finished action keeps its original rollout ID, because the rule may have been replaced since it began.
+	if o.Kind != Finished {
 		o.Stage = b.rules.stagingIDOfRule(o.Rule)
 	}
 	if o.Chain == "" {
@@ -32,7 +34,7 @@ func (b *outbox) emit(o Outcome) {
 }
 
 // emitResult emits the result of an action. It takes the details from the action's journal record, because the rule may be
-// gone or its facts may have changed.
+// gone by now, or the sensor readings may have changed.
 func (b *outbox) emitResult(f *runningAction, o Outcome) {
 	rec := &f.intent
 	o.Rule, o.Target, o.Action, o.Act, o.Chain = rec.Rule, rec.Target, rec.Action, rec.Act, rec.Through()

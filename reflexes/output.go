@@ -5,17 +5,19 @@ import (
 	"strings"
 )
 
-// patternSeparator separates a copy's name from the output pattern in the target of an OutputMatches fact. The pattern is part of
-// the target because rules with different patterns count different lines of one copy. No copy name contains the
+// patternSeparator joins a copy's name and a log pattern into one key, as in "web/2#too many open files". Matching log lines
+// are counted by that key, because rules can watch the same copy for different patterns. No copy name contains the
 // separator.
 const patternSeparator = "#"
 
-// OutputTarget returns the target under which the lines that match the rule's output pattern are counted for a copy.
+// OutputTarget returns the key for counting a copy's log lines that match this rule's pattern, such as "web/2#too many open
+// files".
 func (r *Rule) OutputTarget(copy Target) Target {
 	return Target{ScopeCopy, copy.Name + patternSeparator + r.source.Output}
 }
 
-// targetWithoutOutputPattern returns the target that a fact is about. For OutputMatches, that is t without its output pattern.
+// targetWithoutOutputPattern turns a key for counting log matches, such as "web/2#timeout", back into the copy, "web/2". For
+// all variables but OutputMatches it returns t unchanged.
 func targetWithoutOutputPattern(id VarID, t Target) Target {
 	if id == OutputMatches {
 		t.Name, _, _ = strings.Cut(t.Name, patternSeparator)

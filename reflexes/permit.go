@@ -6,30 +6,36 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Authority is the state of the mesh's safeguards as the engine's caller sees it just before an action. The zero value
-// allows local actions (class A).
+// Authority holds the outside information that the engine needs to allow an action: freezes, leases, the leader's answer,
+// and what other hosts are doing. The caller fills it in just before each action. The zero value allows actions that affect
+// only this host's copies.
 type Authority struct {
 	Frozen     bool     // the whole mesh is frozen
 	FrozenApps []string // apps that are frozen
 	Hard       bool     // the freeze is hard: it also blocks restarts of copies on their own host
-	SameRule   int      // how many hosts, with this one, wanted the rule's action in the last minute (Engine.Wants)
-	GateShut   bool     // the failure gate is closed on this host
+	SameRule   int      // number of hosts, including this one, on which the rule tried to act in the last minute
+	GateShut   bool     // too many hosts look unhealthy from here, so mesh-wide actions are blocked
 	Needless   bool     // the action's goal is already met, or under way
-	Permitted  bool     // a mesh-wide action may start; it then asks the leader for its permit
-	NoToken    bool     // why Permitted is false: the leader denied the last permit (true), or is unreachable
-	AskAt      Boot     // when the leader will be asked again, if Permitted is false
-	Lacks      string   // text that explains why the leader's permit or the lease is missing
-	Asking     bool     // the lease for a claim action is being requested, so report no refusal yet
-	Leased     bool     // this host holds the lease that a claim action needs
-	Staged     string   // for a mesh-wide action: why the rule is not in force on this host; "" if it is
-	Scarce     bool     // acting would leave too few ready copies
-	Listening  bool     // the action stops a ready copy, so wait to hear whether other hosts stop one too
-	Absent     bool     // the action is on an app or a copy that this host does not have
-	Repair     bool     // the host allows this mesh-wide action as a local repair, which needs no leader
+	// Permitted allows a mesh-wide action to be attempted. The leader still has the final say, and is asked as part of the
+	// action.
+	Permitted bool
+	// NoToken is set if the leader denied the last request. If neither this nor Permitted is set, the leader is unreachable.
+	NoToken bool
+	AskAt   Boot   // when the leader will be asked again, if Permitted is false
+	Lacks   string // explains why the leader has not approved the action or granted its lease
+	Asking  bool   // a request for the IP address's lease is in flight, so report no refusal yet
+	Leased  bool   // this host holds the lease on the IP address that the action would claim
+	Staged  string // for a mesh-wide action: why the rule is not in force on this host; "" if it is
+	Scarce  bool   // acting would leave too few ready copies
+	// Listening is set while this host waits to hear whether other hosts also plan to stop a ready copy. The wait keeps them
+	// from stopping too many at once.
+	Listening bool
+	Absent    bool // the action is on an app or a copy that this host does not have
+	Repair    bool // the host's local_repairs setting allows this action without the leader's approval
 
 	Others      []HostPhase // how far other hosts have got with the same rule, as they have announced it
-	JustStarted bool        // this agent has just started, and may have missed other hosts' announcements
-	CutOff      bool        // this host can reach no other host, so a lack of announcements proves nothing
+	JustStarted bool        // this agent has just started, and may not have heard yet what other hosts plan to do
+	CutOff      bool        // this host can reach no other host, so it cannot know what they plan to do
 }
 
 // Act is a permitted action. It is already recorded and charged to the limits, whether
@@ -44,16 +50,16 @@ type Act struct {
 	Class   Class
 	Durable bool   // the action's journal record must be on disk before the action begins
 	Stage   uint64 // identifies the staged rollout of the rule's version (Staging.ID)
-	Chain   string // chain of causes to pass on: the rules that led to this action, then its own rule
-	Sensed  Boot   // when the triggering fact was seen
+	Chain   string // comma-separated rules that triggered one another, ending with the rule that acts now
+	Sensed  Boot   // when the triggering sensor reading was taken
 	Facts   []Fact
-	Absent  bool // the target is not on this host, so only the notifications in Tell are to be sent
+	Absent  bool // the target is not on this host, so send the notifications and do nothing else
 }
 
 // proposedActID is a placeholder for the ID of an action that is not permitted yet.
 const proposedActID ActID = 1<<64 - 1
 
-// proposeAction adds a Firing for an instance that wants to act, if the limits of this host allow the action.
+// proposeAction adds a rule's next action to those that Engine.Step returns, if this host's limits allow it.
 func (e *Engine) proposeAction(now Boot, inst *ruleInstance) {
 	if !inst.wantsToAct() || inst.proposalID != 0 || inst.dropped {
 		return
@@ -87,10 +93,9 @@ func (e *Engine) proposeAction(now Boot, inst *ruleInstance) {
 	})
 }
 
-// Permit decides whether a firing may act. Call it just before the action, on the
-// goroutine that performs or orders it. If the action is permitted, Permit makes its
-// record and charges the limits; the caller writes the record, acts, and calls Done.
-// Otherwise the rule retries by itself.
+// Permit makes the final decision on a proposed action. Call it just before the action, on the goroutine that performs or
+// dispatches it. An allowed action is counted against the rate limits and gets a journal record. The caller must write that
+// record, perform the action, and call Done. A refused action is proposed again later.
 func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 	now = e.advanceClock(now)
 	inst := f.inst
@@ -114,7 +119,9 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 	case r == ReasonNone && staged != "":
 		r, inst.refusalDetail = ReasonStaged, staged
 		if step.needsTurnAmongHosts() && !a.Absent {
-			e.safeguards.noteDisruptiveActionWanted(now, inst.shared) // announce it anyway, so that hosts where the rule is already in force take turns
+			// The rule is not rolled out to this host yet. Still tell the other hosts that it fires here, so that they
+			// notice a widespread problem and do not all act at once.
+			e.safeguards.noteDisruptiveActionWanted(now, inst.shared)
 		}
 	case r == ReasonNone && a.Absent && len(step.Tell) == 0 && !inst.rule.Observe:
 		e.machine.skipAbsentTarget(now, inst)
@@ -150,8 +157,8 @@ func (e *Engine) Permit(now Boot, f Firing, a Authority) (Act, bool) {
 	return act, true
 }
 
-// Unleased reports whether, since the last call, an action was blocked only for lack of its lease. The caller should
-// then request the lease.
+// Unleased reports whether, since the last call, a rule could not claim an IP address only because this host lacks the lease
+// on it. The caller should then request the lease.
 func (e *Engine) Unleased() bool {
 	unleased := e.safeguards.requests.lease
 	e.safeguards.requests.lease = false
@@ -168,12 +175,12 @@ func (e *Engine) Leased(now Boot, rule string, t Target) {
 	e.evaluate(now)
 }
 
-// Lapsed notifies the engine that a leased action ended before its incident did. The
-// rule then fires again.
+// Lapsed notifies the engine that this host has lost the lease on an address that a rule had claimed. If the rule is still
+// active, it tries to claim the address again.
 func (e *Engine) Lapsed(now Boot, rule string, t Target) {
 	now = e.advanceClock(now)
 	if inst := e.rules.instances[instanceKey{rule, t}]; inst != nil && inst.actionLastsWholeIncident() && inst.currentStep().op.leased {
-		inst.actionLasts, inst.effectChecked = false, true // losing the lease does not make the action count as ineffective
+		inst.actionLasts, inst.effectChecked = false, true // losing the claimed address does not count as an ineffective action
 		e.machine.fireAgain(now, inst)
 	}
 	e.evaluate(now)
@@ -211,8 +218,8 @@ func (e *Engine) startAction(now Boot, inst *ruleInstance, ts *targetState, step
 	}
 }
 
-// Wants returns the rules that took or wanted a disruptive action on this host within
-// the last minute. Hosts exchange these lists to learn that a rule holds on many of them.
+// Wants returns the rules that took or tried to take a disruptive action on this host within the last minute. Hosts exchange
+// these lists to detect that the same rule is firing on many hosts.
 func (e *Engine) Wants(now Boot) []string {
 	var out []string
 	for _, s := range e.rules.list {
@@ -223,14 +230,16 @@ func (e *Engine) Wants(now Boot) []string {
 	return out
 }
 
-// AnnounceDue reports whether, since the last call, it has become time to send the result of Wants to the other hosts.
+// AnnounceDue reports whether the caller should now tell the other hosts which rules are firing here. The call clears that
+// request.
 func (e *Engine) AnnounceDue() bool {
 	due := e.safeguards.requests.announce
 	e.safeguards.requests.announce = false
 	return due
 }
 
-// Reset resets a rule's state for a target, and the back-off, at an operator's request.
+// Reset returns a rule to its initial state for one target, at an operator's request. It also clears the back-off of the
+// object that the rule acts on.
 func (e *Engine) Reset(now Boot, rule string, t Target) bool {
 	now = e.advanceClock(now)
 	inst := e.rules.instances[instanceKey{rule, t}]

@@ -11,7 +11,7 @@ const (
 	ReasonRequested          // a user requested the change
 	ReasonDeploying          // a deploy caused the change, or is under way
 	ReasonOwnAct             // this rule's own action caused the change, perhaps through other rules
-	ReasonDepth              // a chain of two reflex actions caused the change, and a third is not allowed
+	ReasonDepth              // the trigger came from two rules acting in a row, and a third may not follow
 	ReasonMuted              // an operator has muted the rule or its target for maintenance
 	ReasonSettling           // an action has just been taken on the target
 	ReasonCooldown           // the rule's cooldown has not passed
@@ -25,19 +25,19 @@ const (
 	ReasonDoubt              // this host was paused, and distrusts its view of the mesh
 	ReasonCorrelated         // the same rule fires on many hosts, and its action has not helped
 	ReasonGate               // too many hosts look unhealthy
-	ReasonDeadMan            // no leader can be asked for a permit
-	ReasonTokens             // the leader has denied the permit
+	ReasonDeadMan            // no leader is reachable to approve the action
+	ReasonTokens             // the leader refused the action, for example because of the mesh-wide rate limit
 	ReasonDisruption         // too few copies would be left
 	ReasonLease              // this host does not hold the lease that the action needs
 	ReasonUnknown            // a variable of the condition is not known
 	ReasonOver               // the condition no longer holds
-	ReasonGone               // the rule or its target is gone or has changed
+	ReasonGone               // the action is stale: its rule or target was changed or removed after it was proposed
 	ReasonIncapable          // this host cannot run the rule
 	ReasonMeaningless        // the condition cannot be evaluated for the current values
 	ReasonObserve            // the rule only observes
 	ReasonAsking             // this host is still waiting for the leader's answer
 	ReasonNeedless           // the action's goal is already met, or under way
-	ReasonListening          // other hosts may be about to announce the same action
+	ReasonListening          // this host waits briefly to hear whether other hosts plan the same action
 	ReasonStaged             // the rule is new or changed, and its staged rollout has not reached this host
 	ReasonNotDone            // the action was permitted, but blocked afterwards
 	ReasonTurn               // the same rule fires on many hosts, and others act first
@@ -93,15 +93,15 @@ func (r Reason) String() string {
 // OutcomeKind classifies an Outcome.
 type OutcomeKind uint8
 
-// The kinds of outcome. Fired, Observed, Suppressed and Cleared are published as events of the same name. Undecided,
-// Exhausted and Off are published as "suppressed" events; see also Outcome.NeedsHuman.
+// The kinds of outcome. Fired, Observed, Suppressed and Cleared each have an event type of their own. Undecided, Exhausted
+// and Off do not: users see them as "suppressed" events. See also Outcome.NeedsHuman.
 const (
 	Fired      OutcomeKind = iota + 1 // an action has begun
 	Observed                          // a rule that only observes would have acted
 	Suppressed                        // the rule wants to act, but may not; see Outcome.Reason
 	Cleared                           // the incident has ended
 	Undecided                         // the condition could not be evaluated for a long time
-	Exhausted                         // the rule has acted too often; it goes on slowly, and needs an operator's attention
+	Exhausted                         // the rule has acted too often; it is now rate-limited, and needs an operator's attention
 	Off                               // the rule has stopped acting on the target, and needs an operator's attention
 	Finished                          // an action has ended
 )
@@ -120,20 +120,19 @@ type Outcome struct {
 	Action string // the action as written, such as restart("web"); empty if there is none
 	Act    ActID  // the action's ID; set for Fired, Finished, and Suppressed with ReasonNotDone
 	At     Boot
-	Sensed Boot   // for Fired: when the last fact that led to the action was observed
-	Held   Boot   // for Cleared: how long the incident lasted
+	Sensed Boot   // when the triggering sensor reading was taken; set if Kind is Fired
+	Held   Boot   // how long the rule was active; set if Kind is Cleared
 	Retry  Boot   // when a suppressed action is tried again; 0 if no time is known
-	Since  int    // for a suppressed action: number of refusals since the last reported one
-	Facts  []Fact // the facts that the rule read
+	Since  int    // how many times the action has been refused since the previous report
+	Facts  []Fact // the sensor readings that the rule's condition used
 	Var    VarID  // for Undecided: the unknown variable
 	OK     bool   // for Finished: the action succeeded
 	Lost   bool   // for Finished: the result is unknown
-	// Detail is explanatory text. For a finished action it is the error. For a blocked action it depends on the reason: the
-	// obstacle (ReasonNotDone), the other rule (ReasonPriority), the leader's answer (ReasonTokens), or the rollout stage
-	// (ReasonStaged).
+	// Detail is explanatory text. For a failed action it is the error message. For a blocked action it says what is in the
+	// way, such as the name of a competing rule or the leader's answer.
 	Detail string
 	Stage  uint64 // identifies the staged rollout of the rule's version (Staging.ID)
-	Chain  string // comma-separated rules whose actions led to the outcome, ending with its own rule
+	Chain  string // comma-separated rules that triggered one another, ending with the one reported here
 }
 
 // NeedsHuman reports whether the outcome needs an operator's attention.

@@ -38,7 +38,7 @@ type Record struct {
 	OK      bool   `json:"ok,omitempty"`       // in a result: the action succeeded
 	NotDone bool   `json:"not_done,omitempty"` // in a result: the action was blocked before it changed anything
 	Detail  string `json:"detail,omitempty"`
-	Facts   []Fact `json:"facts,omitempty"` // the facts that the rule read
+	Facts   []Fact `json:"facts,omitempty"` // the sensor readings that the rule's condition used
 }
 
 // chainSep separates the rule names in a chain of causes.
@@ -52,7 +52,8 @@ func causeChainDepth(chain string) int {
 	return 1 + strings.Count(chain, chainSep)
 }
 
-// Through returns the chain of causes that the action passes on: its own chain, followed by its rule.
+// Through returns the comma-separated rules that are responsible for this action's effects. If an action of rule a triggered
+// this action of rule b, the result is "a,b".
 func (r *Record) Through() string { return appendToCauseChain(r.Chain, r.Rule) }
 
 // appendToCauseChain appends a rule to a chain of causes.
@@ -83,7 +84,8 @@ func (j *journal) add(r Record) {
 	j.addToHistory(r)
 }
 
-// addToHistory adds a record to the history. It drops the record's facts, which events and the journal on disk still have.
+// addToHistory adds a record to the in-memory history, without its sensor readings. Those remain available in the emitted
+// events and in the journal on disk.
 func (j *journal) addToHistory(r Record) {
 	r.Facts = nil
 	if len(j.history) < maxHistory {
@@ -134,7 +136,8 @@ func (j *journal) causeChain(c Cause) string {
 	return ""
 }
 
-// checkCauseMayTriggerRule returns why a fact with cause c must not trigger the rule, or ReasonNone.
+// checkCauseMayTriggerRule checks whether a rule may react to a change with the given cause. Rules must ignore user
+// requests, deploys and feedback loops. It returns the reason to ignore the change, or ReasonNone.
 func (j *journal) checkCauseMayTriggerRule(inst *ruleInstance, c Cause) Reason {
 	switch c.Kind {
 	case CauseRequested:

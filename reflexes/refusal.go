@@ -18,7 +18,7 @@ func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot
 		if !inst.awaitsLeader() {
 			inst.refusal, inst.reportedAt = r, unset
 		}
-		return // do not report a wait for the leader or other hosts, only its result
+		return // nothing to report yet: the leader or the other hosts may still answer
 	}
 
 	// A rule that has reached its limit, or whose copy keeps exiting, needs an operator's attention.
@@ -35,7 +35,7 @@ func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot
 		inst.enterState(now, StateFiring)
 	case inst.state == StateExhausted:
 		inst.refusal = r
-		return // the periodic Exhausted alert reports this refusal instead
+		return // no separate report: the operator is already alerted periodically about this rule
 	}
 
 	reportOnce := r == ReasonRequested || r == ReasonDeploying || r == ReasonOwnAct || r == ReasonDepth || r == ReasonLease
@@ -57,7 +57,7 @@ func (m *stateMachine) refuse(now Boot, inst *ruleInstance, r Reason, retry Boot
 	inst.refusalCount = 0
 }
 
-// emitDryRunRefusal emits the reason that would have blocked a dry run.
+// emitDryRunRefusal reports, for a rule in dry-run mode, why its action would have been refused if it were real.
 func (m *stateMachine) emitDryRunRefusal(now Boot, inst *ruleInstance, r Reason) {
 	if r == inst.refusal && (len(inst.rule.edgeCounters) == 0 || timeSince(now, inst.reportedAt) < refusalRepeatInterval) {
 		return
@@ -86,8 +86,9 @@ func (m *stateMachine) recordDryRun(now Boot, inst *ruleInstance, r Reason) {
 	m.agenda.queueEvaluation(inst)
 }
 
-// skipAbsentTarget skips an action whose app or copy is not on this host. The rule still escalates at the usual pace, so
-// that it reaches its later steps. The action counts against no limit, and the skip is reported once.
+// skipAbsentTarget skips an action whose app or copy is not on this host, and reports that once. The skip does not count
+// against any rate limit. The rule still moves on to its next action at the usual pace, since that one may have a target
+// here.
 func (m *stateMachine) skipAbsentTarget(now Boot, inst *ruleInstance) {
 	inst.withdrawProposal()
 	if inst.refusal != ReasonAbsent {

@@ -11,18 +11,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ReplayOptions configure how Replay simulates a story, a script of timed facts.
+// ReplayOptions configure how Replay runs rules against a script of timed sensor readings.
 type ReplayOptions struct {
 	Config
 	// Takes is how long an action takes; 10 ms if zero.
 	Takes time.Duration
-	// Tail is how long the replay continues after the story's last line, unless the story has an "end" line. The
-	// default is a minute.
+	// Tail is how long the replay continues after the script's last line, unless the script has an "end" line. The default
+	// is a minute.
 	Tail time.Duration
 }
 
-// Replay runs rules over a story, a script of timed facts, with the same engine that hosts run. It returns one line
-// for each outcome, and is deterministic.
+// Replay runs rules against a script of timed sensor readings, with the same engine that hosts run. It returns one line for
+// each outcome, and is deterministic.
 func Replay(rules []*Rule, story []Moment, o ReplayOptions) (string, error) {
 	p := &replaySimulator{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
 	if p.options.Takes == 0 {
@@ -88,13 +88,13 @@ func (p *replaySimulator) printPending() {
 	}
 }
 
-// replaySimulator simulates the host on which Replay runs a story.
+// replaySimulator simulates a host, so that rules can be tested against a script of sensor readings.
 type replaySimulator struct {
 	rules    []*Rule
 	options  ReplayOptions
 	engine   *Engine
 	now      Boot
-	offset   Boot // replay time of the last simulated boot, at which the boot clock is zero
+	offset   Boot // when the simulated host last booted; subtracting it from now gives the uptime
 	out      strings.Builder
 	auth     Authority
 	leader   simulatedLeader
@@ -114,7 +114,8 @@ type simulatedLeader struct {
 	grants       []tokenGrant // sorted by expiry, the earliest first
 }
 
-// tokenGrant holds the tokens of the action budget that one "lend" line of a replay script provides.
+// tokenGrant is a number of mesh-wide actions that the simulated leader allows until a given time. A replay script creates
+// one with its `lend` command.
 type tokenGrant struct {
 	tokens int
 	until  Boot
@@ -148,7 +149,8 @@ func (p *replaySimulator) start() {
 	p.flush()
 }
 
-// runUntil runs all engine steps and action results that are due before at.
+// runUntil advances the simulation to the given time. On the way it wakes the engine and completes actions as they become
+// due.
 func (p *replaySimulator) runUntil(at Boot) {
 	for range 1 << 22 {
 		next := at
@@ -184,7 +186,9 @@ func (p *replaySimulator) runUntil(at Boot) {
 func (p *replaySimulator) step(facts []Fact) {
 	now := p.now - p.offset
 	shifted := slices.Clone(facts)
-	for _, f := range facts { // a replay script names no output pattern, so repeat its count for each rule's pattern
+	// A scripted number of matching log lines does not say which pattern matched. Apply it to every rule that has a log
+	// pattern.
+	for _, f := range facts {
 		for _, r := range p.rules {
 			if f.Var == OutputMatches && r.source.Output != "" {
 				shifted = append(shifted, Fact{Var: f.Var, Target: r.OutputTarget(f.Target), Value: f.Value, At: f.At, Cause: f.Cause})
@@ -229,7 +233,7 @@ func clockText(at Boot) string {
 	return strconv.FormatFloat(at.Seconds(), 'f', 3, 64) + "s"
 }
 
-// applyStoryLine applies a story line that affects the mesh or the agent, such as "freeze" or "reboot".
+// applyStoryLine runs one command of a replay script, such as "freeze" or "reboot".
 func (p *replaySimulator) applyStoryLine(m Moment) error {
 	now := p.now - p.offset
 	switch m.Do {
@@ -254,7 +258,7 @@ func (p *replaySimulator) applyStoryLine(m Moment) error {
 	return nil
 }
 
-// applyNumericStoryLine applies a story line that has a number or a duration as its argument.
+// applyNumericStoryLine runs a replay script's command that takes a number or a duration as its argument.
 func (p *replaySimulator) applyNumericStoryLine(now Boot, m Moment) error {
 	n := len(m.Args)
 	d, err := intent.ParseDuration(m.Args[n-1])

@@ -14,7 +14,7 @@ const (
 	Failed    Result = iota // the action was tried and failed
 	Succeeded               // the action was performed
 	Lost                    // the result is unknown; the action is not repeated for the same trigger
-	NotDone                 // blocked before it changed anything; counts against no rate limit, nor as ineffective
+	NotDone                 // blocked before it changed anything, so it does not count as an attempt
 	Denied                  // the leader gave no permit; the engine forgets that the action started
 )
 
@@ -24,13 +24,14 @@ const agentEndedDetail = "the agent ended before it was known"
 // runningAction is an action that has started and whose result is awaited.
 type runningAction struct {
 	intent Record
-	sensed Boot          // when the triggering fact was seen
+	sensed Boot          // when the sensor reading that triggered the action was taken
 	inst   *ruleInstance // nil if the rule is gone, or an earlier run of the agent began the action
 	target *targetState  // nil if an earlier run of the agent began the action
 	before stateBeforeAction
 }
 
-// stateBeforeAction saves the state of an instance and its target before an action, to restore it if the permit is denied.
+// stateBeforeAction saves the counters and back-off that starting an action changes. They are rolled back if the leader
+// refuses the action.
 type stateBeforeAction struct {
 	edges                 int64
 	times                 int
@@ -43,8 +44,8 @@ type stateBeforeAction struct {
 // runningActions are the actions that are under way.
 type runningActions []runningAction
 
-// add registers an action and returns its record. It copies the facts, which may change meanwhile, and reuses the
-// buffer of an earlier action for them.
+// add registers an action and returns its record. It copies the sensor readings, which may change while the action runs. The
+// copy reuses an earlier action's buffer.
 func (fs *runningActions) add(f runningAction) Record {
 	n := len(*fs)
 	*fs = slices.Grow(*fs, 1)[:n+1]
@@ -76,8 +77,8 @@ func (e *Engine) Done(now Boot, act ActID, ok bool, detail string) {
 	e.End(now, act, r, detail)
 }
 
-// End records the end of an action, with any Result. Facts that the action caused carry its ID, whether they arrive before
-// or after this call.
+// End records how an action ended. Unlike Done, it can also record that the action was blocked or that its result is
+// unknown. Sensor readings caused by the action may arrive before or after this call, since they carry the action's ID.
 func (e *Engine) End(now Boot, act ActID, r Result, detail string) {
 	now = e.advanceClock(now)
 	e.endAction(now, act, r, detail)
@@ -112,7 +113,8 @@ func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 
 	inst.lastAction, inst.lastFailed = now, r == Failed
 	inst.enterState(now, StateCooling)
-	if inst.actionLasts = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionLasts { // a lease or a notification is not expected to end the condition
+	// Claiming an address or sending a notification is not meant to fix the problem, so it never counts as ineffective.
+	if inst.actionLasts = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionLasts {
 		inst.tries = 0
 	}
 	if r == Failed && len(inst.rule.edgeCounters) > 0 && inst.pendingEdges == 0 {
@@ -124,8 +126,8 @@ func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 	e.agenda.queueEvaluation(inst)
 }
 
-// refundAction removes an action that was not performed from the rate limits. Its rule retries at the pace of the target's
-// back-off.
+// refundAction handles an action that was allowed but not performed. The action no longer counts against the rate limits.
+// Its rule retries at the pace of the target's back-off.
 func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail string) {
 	rec := &f.intent
 	if rec.Class != ClassTell && !rec.Leased && !rec.Revives {
@@ -137,7 +139,9 @@ func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail strin
 		inst.shared.spent.refund(rec.At)
 		inst.enterState(now, StateFiring)
 		inst.effectChecked, inst.onTrial = true, f.before.onTrial
-		if r == Denied { // the rule fires again at once, and Engine.Permit then reports the denial
+		// The leader refused the action, so restore the state from before it. The refusal is reported when the rule next
+		// proposes the action.
+		if r == Denied {
 			b := f.before
 			inst.pendingEdges, inst.refusalCount, inst.refusal = max(inst.pendingEdges, b.edges), b.times, cmp.Or(b.refused, ReasonAsking)
 			f.target.streak, f.target.nextAllowed, f.target.lastAction = b.streak, b.ready, b.acted
@@ -157,8 +161,8 @@ func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail strin
 	e.outbox.emitResult(f, o)
 }
 
-// endInterruptedActions ends the actions that an earlier run of the agent left without a result. It must run after the rules are
-// set, because each outcome carries its rule's staging ID.
+// endInterruptedActions reports as lost the actions that were running when the agent last stopped. Call it after the rules
+// are loaded, because each report identifies the rollout of its rule.
 func (e *Engine) endInterruptedActions(now Boot) {
 	if e.restored == nil {
 		return

@@ -14,7 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
-// Rule is a compiled reflex. It is immutable.
+// Rule is the compiled form of a `reflex` block: a condition, and the actions that a host takes when it holds. It is
+// immutable.
 type Rule struct {
 	Name string
 	App  string // the app that the rule belongs to; "" for a rule of the whole mesh
@@ -33,7 +34,7 @@ type Rule struct {
 	maxAge       time.Duration
 	cooldown     time.Duration
 	limit        Limit // rate limit of the rule's actions on one host; no limit if its N is 0
-	class        Class // the class of the rule's most far-reaching step
+	class        Class // the widest reach of any of the rule's actions: notify only, local, or mesh-wide
 	source       intent.Reflex
 	stage        Staging // state of the rule's staged rollout; changing it does not change Hash
 }
@@ -42,7 +43,7 @@ type Rule struct {
 // disrupts nothing, and does nothing if the copy already runs again.
 func (r *Rung) Revives() bool { return r.restartsExitedCopy }
 
-// Class returns the class of the rule's most far-reaching step.
+// Class returns the widest reach of any of the rule's actions: notify only, local, or mesh-wide.
 func (r *Rule) Class() Class { return r.class }
 
 // Reads returns the variables that the rule reads. The caller must not modify the slice.
@@ -76,8 +77,9 @@ func NewCompiler() (*Compiler, error) {
 // varIDAtIndex returns the variable with the given index in the compiler's list.
 func varIDAtIndex(index int) VarID { return VarID(index + 1) }
 
-// Compile compiles a valid reflex to a rule, which is bound to app unless that is empty. It returns all problems of
-// the reflex as an *intent.ValidationError, with paths relative to the reflex.
+// Compile turns a validated rule declaration into a Rule. Pass the name of the app that declares it, or "" for a rule of the
+// whole mesh. All problems are returned together as an *intent.ValidationError, with field paths relative to the
+// declaration.
 func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b := ruleBuilder{rule: &Rule{
 		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, Rungs: groupIntoSteps(r.Act), source: r,
@@ -103,7 +105,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	return b.rule, nil
 }
 
-// hashOf hashes a reflex and its app.
+// hashOf hashes a rule's declaration, together with the name of the app that declares it.
 func hashOf(r intent.Reflex, app string) string {
 	data, err := json.Marshal(struct {
 		App    string
@@ -196,7 +198,8 @@ func (r *Rule) parseScope(s string) error {
 // About reports whether the rule's scope selects target t.
 func (r *Rule) About(t Target) bool { return r.selects(t) }
 
-// Only returns the single target that the rule names, or false if the rule has a pattern.
+// Only returns the rule's target if its scope names exactly one, as "link:eth0" does. It returns false if the scope can
+// match several.
 func (r *Rule) Only() (Target, bool) {
 	whole := r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") // a pattern without "/" names an app, and so selects all its copies
 	return Target{r.Scope, r.pattern}, !whole && !strings.Contains(r.pattern, "*")
@@ -274,12 +277,13 @@ func (r *Rule) UnitOf(step *Rung) string {
 	return step.unit
 }
 
-// firesOnEachEvent reports whether the rule reacts to each file change or event that a user-defined sense counts.
+// firesOnEachEvent reports whether the rule is triggered by each event from a custom sensor, such as each change of a
+// watched file.
 func (r *Rule) firesOnEachEvent() bool {
 	return len(r.edgeCounters) == 1 && r.edgeCounters[0] == SenseCount
 }
 
-// resolveSteps sets the target and the class of each step.
+// resolveSteps works out what each of the rule's actions acts on, and whether the action is local or mesh-wide.
 func (b *ruleBuilder) resolveSteps() {
 	r := b.rule
 	for i := range r.Rungs {
@@ -297,7 +301,8 @@ func (b *ruleBuilder) resolveSteps() {
 			}
 		}
 		if step.Do.Op == "run" && step.Do.Args["user"] != "" {
-			step.op.class = ClassB // the named user may be privileged, and so able to reboot the host
+			// A command that runs as another user, perhaps root, could reboot the host. So treat it as a mesh-wide action.
+			step.op.class = ClassB
 		}
 		r.class = max(r.class, step.op.class)
 		b.checkMeshWideAction(step)

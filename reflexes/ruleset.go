@@ -12,8 +12,8 @@ type ruleSet struct {
 type ruleState struct {
 	rule           *Rule
 	spent          rateWindow
-	wantedAt       Boot // when the rule last wanted a disruptive action on any target; unset if never
-	wantedSince    Boot // since when the rule has wanted a disruptive action, ignoring breaks under a minute
+	wantedAt       Boot // when the rule last tried to take a disruptive action on any target; unset if never
+	wantedSince    Boot // when the rule began trying to take a disruptive action; reset after a quiet minute
 	announcedAt    Boot // when other hosts were last told that the rule wants to act; unset if never
 	loadedAt       Boot // when this engine got the rule
 	turn           turnState
@@ -27,7 +27,7 @@ type instanceKey struct {
 	target Target
 }
 
-// stagingIDOfRule returns the Staging.ID of the named rule, or 0 if the rule is not being rolled out in stages.
+// stagingIDOfRule returns the ID of the named rule's staged rollout, or 0 if it has none.
 func (rs *ruleSet) stagingIDOfRule(rule string) uint64 {
 	for _, s := range rs.list {
 		if s.stage.ID != 0 && s.rule.Name == rule {
@@ -37,8 +37,8 @@ func (rs *ruleSet) stagingIDOfRule(rule string) uint64 {
 	return 0
 }
 
-// stagingIDOfRecord returns the Staging.ID of the rule version that made a journal record, or 0 if that version is gone or not
-// being rolled out in stages.
+// stagingIDOfRecord returns the ID of the staged rollout of the rule that took a recorded action. It returns 0 if the rule
+// has no such rollout, or has been changed or removed since.
 func (rs *ruleSet) stagingIDOfRecord(r *Record) uint64 {
 	i := slices.IndexFunc(rs.list, func(s *ruleState) bool { return s.rule.Name == r.Rule && s.rule.Hash == r.Hash })
 	if i < 0 {

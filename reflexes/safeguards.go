@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// safeguards checks actions against the limits of the host and of the mesh, and
-// charges the permitted ones.
+// safeguards decides whether an action may run, given the limits of this host and of the mesh. It also counts the actions
+// that run against the rate limits.
 type safeguards struct {
 	journal *journal
 	targets *targetTable
@@ -17,10 +17,10 @@ type safeguards struct {
 	requests    pendingRequests
 }
 
-// pendingRequests flags the requests that the engine's caller has yet to send for pending actions.
+// pendingRequests lists the messages that the engine needs its caller to send, since the engine does no I/O itself.
 type pendingRequests struct {
-	announce bool // tell the other hosts which rules want to act; see Engine.AnnounceDue
-	lease    bool // request the lease that an action is waiting for; see Engine.Unleased
+	announce bool // tell the other hosts which rules are firing here; see Engine.AnnounceDue
+	lease    bool // request a lease on the IP address that a rule needs to claim; see Engine.Unleased
 }
 
 // checkLocalLimits checks an action against this host's own limits. It returns the reason of a
@@ -43,7 +43,7 @@ func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetS
 		}
 	}
 
-	// The back-off and the host's limit apply only to actions that disturb their target.
+	// Notifications and address claims are harmless, so they skip the back-off and the per-host rate limit.
 	if !step.needsExclusiveTarget() {
 		return ReasonNone, 0
 	}
@@ -106,9 +106,10 @@ func (sg *safeguards) checkMeshSafeguards(now Boot, inst *ruleInstance, a Author
 	return ReasonNone
 }
 
-// checkMeshWidePreconditions checks the extra conditions of a mesh-wide action: the host was not paused recently, the failure gate is
-// open, and the action has the leader's permit or its lease. A local repair needs none of these, because it must work on a
-// host that is cut off.
+// checkMeshWidePreconditions makes the extra checks for an action that can affect other hosts. This host must not have
+// stalled recently. Not too many hosts may look unhealthy. The leader must approve the action, or grant the lease if the
+// action claims an address. Actions listed in local_repairs skip these checks, because they must work on a host that is cut
+// off.
 func (sg *safeguards) checkMeshWidePreconditions(now Boot, inst *ruleInstance, a Authority) Reason {
 	switch {
 	case a.Repair:
@@ -124,21 +125,21 @@ func (sg *safeguards) checkMeshWidePreconditions(now Boot, inst *ruleInstance, a
 	case inst.currentStep().op.leased:
 		return sg.checkLease(a)
 	case now < inst.shared.wantedSince+announcementWait:
-		return ReasonNone // check the permit after the wait for other hosts; a leader may answer by then
+		return ReasonNone // The action must first wait to hear from other hosts anyway. Check the leader's approval only after that, since a leader may be reachable by then.
 	}
 	return checkPermit(a)
 }
 
-// needsOnlyLease reports whether the action needs a lease, and its rule reads nothing about other hosts. Such an action is
-// blocked neither after a pause of this host nor by the failure gate. Both guard against a wrong view of other hosts,
-// whereas the lease already proves that the claimed address is free.
+// needsOnlyLease reports whether the rule claims an IP address, and its condition reads nothing about other hosts. The lease
+// proves that the address is free. So such a claim is safe even after this host has stalled, or while many hosts look
+// unhealthy.
 func (inst *ruleInstance) needsOnlyLease() bool {
 	return inst.currentStep().op.leased && !slices.ContainsFunc(inst.rule.reads, isAboutOtherHosts)
 }
 
-// checkLease checks that this host holds the lease that an action needs, and otherwise has the caller request it. The lease
-// takes the place of the leader's permit. This check comes last, so that no lease is requested for an action that is blocked
-// anyway.
+// checkLease checks that this host holds the lease on the address that an action claims. If not, it flags that the lease
+// must be requested. A claim needs no other approval from the leader. Run this check last, so that no lease is requested for
+// an action that is blocked anyway.
 func (sg *safeguards) checkLease(a Authority) Reason {
 	switch {
 	case a.Leased:
@@ -151,7 +152,7 @@ func (sg *safeguards) checkLease(a Authority) Reason {
 	return ReasonLease
 }
 
-// checkPermit checks whether a mesh-wide action may ask for its permit.
+// checkPermit blocks a mesh-wide action if the leader is unreachable, or has recently refused it.
 func checkPermit(a Authority) Reason {
 	switch {
 	case a.Permitted:

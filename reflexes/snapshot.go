@@ -8,9 +8,8 @@ import (
 	"slices"
 )
 
-// snapshot is the stored state of the engine. A restart of the agent needs only this and
-// the later records of the journal. It holds no facts, because the senses read them
-// again.
+// snapshot is the stored state of the engine. After a restart, the agent needs only this and the later records of the
+// journal. The current values of variables are not stored, because the sensors measure them again.
 type snapshot struct {
 	Format    int                `json:"format"`
 	Boot      string             `json:"boot"`
@@ -24,7 +23,7 @@ type snapshot struct {
 	Loans     json.RawMessage    `json:"loans,omitempty"` // unused; only snapshots written by the first release have it
 	Mutes     []muteSnapshot     `json:"mutes,omitempty"`
 	History   []Record           `json:"history,omitempty"`
-	Flights   []Record           `json:"flights,omitempty"` // the journal's start records of the actions that are under way, with their facts
+	Flights   []Record           `json:"flights,omitempty"` // the actions in flight, with the sensor readings that triggered them
 }
 
 type ruleSnapshot struct {
@@ -87,7 +86,8 @@ func (e *Engine) Snapshot() ([]byte, error) {
 	}
 
 	for k, inst := range e.rules.instances {
-		escalating := inst.tries > 0 || inst.step > 0 || !inst.effectChecked // save the escalation's progress, which resumes if the fault returns soon
+		// Remember which of the rule's actions were already tried. If the fault returns soon, the rule continues from there.
+		escalating := inst.tries > 0 || inst.step > 0 || !inst.effectChecked
 		if inst.state != StateInactive || escalating && !e.machine.isStable(e.now, inst) {
 			s.Instances = append(s.Instances, instanceSnapshot{
 				Rule: k.rule, Hash: inst.rule.Hash, Target: k.target, State: inst.state, Held: inst.heldFor, Begun: inst.incidentStart, Level: inst.step,
@@ -123,15 +123,16 @@ type restoredState struct {
 	at        Boot
 	rules     map[string]*ruleSnapshot // saved rate limit usage, keyed by the rule's name and hash
 	instances map[instanceKey]instanceSnapshot
-	lost      []ActID // actions that the earlier run left without a result, and that are yet to be reported
+	lost      []ActID // actions that the agent's restart interrupted, and that are not yet reported as lost
 }
 
 // Restore loads the state of an earlier run into a new engine, before SetRules. data is
 // the last snapshot, or nil. The journal is oldest first, and may overlap the snapshot.
 //
-// In the same boot, rate limits, back-offs, pending conditions and incidents carry over. An action without a result is
-// reported as lost and is never repeated. After a reboot, earlier actions count against the limits as if taken now, mutes
-// keep their remaining time, and all conditions start afresh.
+// If only the agent has restarted, rules continue where they left off, with their rate limits and back-offs. If the host has
+// rebooted, all conditions are evaluated afresh, and earlier actions count against the rate limits as if they had just
+// happened. Muted rules stay muted for their remaining time. In both cases, an interrupted action is reported as lost and is
+// never repeated.
 //
 // If the snapshot is unreadable, Restore returns an error. The engine still works, but the rules passed to the first call of
 // SetRules start with their rate limits exhausted.
@@ -202,8 +203,8 @@ func (e *Engine) restoreSameBootState(now Boot, s snapshot) {
 	}
 }
 
-// replayJournal counts the journalled actions that are newer than the snapshot against the limits. It then looks up the
-// results of those actions, and of the ones that were under way when the snapshot was taken.
+// replayJournal applies the journal records that are newer than the snapshot. Each new action is counted against the rate
+// limits. An action that started but has no recorded result is marked as lost.
 func (e *Engine) replayJournal(now Boot, known ActID, journal, begun []Record) {
 	results, notDone := map[ActID]Record{}, map[ActID]bool{}
 	for _, r := range journal {
@@ -215,7 +216,7 @@ func (e *Engine) replayJournal(now Boot, known ActID, journal, begun []Record) {
 		switch {
 		case r.Kind == RecordIntent && r.Act > known && r.Class == ClassB && notDone[r.Act]:
 			e.lastAction = max(e.lastAction, r.Act)
-			continue // the action got no permit, and counts against no limit
+			continue // the action was refused before it ran, so it does not count against the rate limits
 		case r.Kind == RecordIntent && r.Act > known && !open:
 			e.chargeJournalledAction(now, e.config.Boot, r)
 			begun = append(begun, r)
@@ -330,15 +331,16 @@ func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
 	case StatePending:
 		inst.heldFor = min(inst.heldFor, inst.rule.holdFor)
 	case StateActing:
-		inst.state = StateCooling // only a damaged snapshot has this state without the running action
+		// No action is running after a restart. A rule can still be marked as acting here only if the snapshot is damaged.
+		inst.state = StateCooling
 	}
 	if inst.state == StateCooling && inst.currentStep().needsExclusiveTarget() {
 		inst.actionTarget.lastAction = max(inst.actionTarget.lastAction, inst.lastAction)
 	}
 }
 
-// hasActed reports whether a restored instance has really acted on a target. It may instead have skipped its steps
-// because the target was absent.
+// hasActed reports whether a rule really performed a disruptive action before the agent restarted. Its saved progress does
+// not prove that, because a rule also advances when it skips an action whose target is absent.
 func (e *Engine) hasActed(inst *ruleInstance) bool {
 	return inst.lastAction != unset && slices.ContainsFunc(inst.rule.Rungs[:inst.step+1], func(r Rung) bool {
 		target, known := e.targets.states[r.targetFor(inst.target)]

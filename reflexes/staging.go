@@ -8,18 +8,18 @@ type Staging struct {
 	// Why is the reason that the rule is not in force on this host, or empty if it is. While
 	// it is set, mesh-wide actions are dry runs.
 	Why string
-	// Whole makes all of the rule's actions dry runs, not only the mesh-wide ones, because another version of the rule is in
-	// force on this host.
+	// Whole is set while another version of the rule is still active on this host. The two versions must not both act, so
+	// even this version's local actions are dry runs.
 	Whole bool
 }
 
-// Version names a staged version of a rule.
+// Version identifies one version of a rule, by the rule's name and the rollout that introduced the version.
 type Version struct {
 	Rule  string
 	Stage uint64 // identifies the staged rollout of this version (Staging.ID)
 }
 
-// Staged returns a copy of the rule with the given staging.
+// Staged returns a copy of the rule that records how far its gradual rollout across the hosts has come.
 func (r *Rule) Staged(s Staging) *Rule {
 	next := *r
 	next.stage = s
@@ -33,11 +33,12 @@ func (r *Rule) Named(name string) *Rule {
 	return &next
 }
 
-// Staging returns the stage that the rule is in.
+// Staging returns the state of the rule's gradual rollout, such as whether the rule may act on this host yet.
 func (r *Rule) Staging() Staging { return r.stage }
 
-// updateRuleStaging updates the rollout state of an otherwise unchanged rule. If the rule comes into force, its instances
-// and its rate limit are reset, so that earlier dry runs do not count.
+// updateRuleStaging records the progress of a rule's gradual rollout. Until the rollout reaches this host, the rule only
+// simulates its actions. Once it may really act, its state and its rate limit are reset, so that the simulated actions do
+// not count.
 func (e *Engine) updateRuleStaging(now Boot, s *ruleState, next Staging) {
 	cameIntoForce := s.stage.Why != "" && next.Why == ""
 	if s.stage != next {
@@ -59,7 +60,8 @@ func (e *Engine) updateRuleStaging(now Boot, s *ruleState, next Staging) {
 	}
 }
 
-// reasonNotYetInForce returns why the rule's staged rollout makes the current step a dry run, or "" if it does not.
+// reasonNotYetInForce returns an explanation if the rule's next action must only be simulated, because the rule's gradual
+// rollout has not reached this host. Otherwise it returns "".
 func (inst *ruleInstance) reasonNotYetInForce() string {
 	s := inst.shared.stage
 	if s.Why != "" && (s.Whole || inst.currentStep().op.class == ClassB) {
@@ -68,7 +70,7 @@ func (inst *ruleInstance) reasonNotYetInForce() string {
 	return ""
 }
 
-// isDryRun reports whether the current step is only reported, not performed.
+// isDryRun reports whether the rule's next action is only reported, not performed.
 func (inst *ruleInstance) isDryRun() bool {
 	return inst.rule.Observe || inst.reasonNotYetInForce() != ""
 }

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// addTarget creates the instances for a target, if it is new.
+// addTarget starts tracking a newly seen object, such as a copy or a disk. Each rule that applies to the object gets its own
+// state for it.
 func (e *Engine) addTarget(now Boot, t Target) {
 	if e.targets.known[t] {
 		return
@@ -55,7 +56,8 @@ func (e *Engine) forget(t Target) {
 	}
 	for id := range varTable {
 		k := cellKey{VarID(id), t}
-		if c := e.cells[k]; c != nil && len(c.readers) == 0 { // keep a cell that is still read: rules for copies also read their app's variables
+		// Delete only variables that no rule reads. An app's variables may still be read by the rules for its copies.
+		if c := e.cells[k]; c != nil && len(c.readers) == 0 {
 			delete(e.cells, k)
 		} else if c != nil {
 			c.value = Value{}
@@ -66,9 +68,9 @@ func (e *Engine) forget(t Target) {
 	}
 }
 
-// forgetTargetIfNoValues forgets a target whose variables are all unknown, such as a removed link. It keeps a target that a
-// rule names, so that the rule can report the missing variable. It also keeps a target with an incident or a back-off,
-// because the target may still exist while its sense has failed.
+// forgetTargetIfNoValues forgets a target whose variables are all unknown, such as a removed network link. There are two
+// exceptions. A target that a rule names explicitly is kept, so that the rule can report it as missing. A target with an
+// active rule or a back-off is kept too, because perhaps only its sensor has failed.
 func (e *Engine) forgetTargetIfNoValues(t Target) {
 	if t == Host() || !e.targets.known[t] || e.cells.hasKnownValue(t) {
 		return
@@ -86,8 +88,8 @@ func (e *Engine) forgetTargetIfNoValues(t Target) {
 	e.forget(t)
 }
 
-// forgetUnknownTargets frees memory by dropping all targets that have no known value, except those with an action under way.
-// It reports whether it dropped any.
+// forgetUnknownTargets frees memory by dropping the targets for which sensors no longer report anything. It keeps those with
+// a running action. It reports whether it dropped any.
 func (e *Engine) forgetUnknownTargets() bool {
 	if !e.hasUnknownTargets {
 		return false

@@ -8,10 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// How long a rule must be blocked, or lack a variable, before that is reported as a trouble.
+// How long to wait before telling the operator that a rule's action is blocked, or that its condition cannot be evaluated.
 const (
 	blockedTroubleAfter    = 5 * time.Minute
-	unknownVarTroubleAfter = 2 * time.Minute // twice the longest interval of a sense
+	unknownVarTroubleAfter = 2 * time.Minute // twice the longest polling interval of a sensor
 )
 
 // TroubleState says why a rule needs an operator's attention. The values are part of the API.
@@ -22,7 +22,7 @@ const (
 	TroubleGaveUp      TroubleState = "gave-up"      // the rule's actions brought no improvement
 	TroubleCommonCause TroubleState = "common-cause" // the rule has stopped, because its action has not helped on another host
 	TroubleBlocked     TroubleState = "blocked"      // the rule has long been prevented from acting
-	TroubleEmitted     TroubleState = "emitted"      // the rule has reached an emit action with a severity, and the incident goes on
+	TroubleEmitted     TroubleState = "emitted"      // the rule has raised an alert with emit(), and its condition has not cleared yet
 	TroubleBlind       TroubleState = "blind"        // a variable of the rule's condition is unknown
 	TroubleUnable      TroubleState = "unable"       // this host lacks the rule's target, or may not take its action
 )
@@ -34,20 +34,20 @@ func (s TroubleState) Compare(other TroubleState) int {
 }
 
 // Trouble describes a rule that needs an operator's attention, for one target. Its texts contain no numbers that change
-// while the trouble lasts.
+// while the problem lasts.
 type Trouble struct {
 	Rule   string
 	Target Target
 	State  TroubleState
 	Why    string
-	// Emit names the most urgent emit action that the incident has reached. For a rule that is blocked or has given
-	// up, all its emit actions count.
+	// Emit is the name of the most severe alert that the rule has raised with emit() for this problem. If the rule is
+	// blocked or has given up, it is the most severe alert that the rule declares.
 	Emit     string
 	Severity intent.Severity
 }
 
 // Troubles returns the rules that need an operator's attention, sorted by name and then with the most urgent target first.
-// The second result is true if the list can change without new facts, so that the caller should ask again later.
+// The second result is true if the list can change merely because time passes. The caller should then ask again later.
 func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
 	now = max(now, e.now)
 	for _, inst := range e.rules.instances {
@@ -77,8 +77,8 @@ func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
 	return list, again
 }
 
-// targetsComeFromSenses reports whether the targets of a scope, such as links or disks, have to be discovered on the host by
-// a sense. The other targets are known from the mesh.
+// targetsComeFromSenses reports whether objects of this kind are discovered by the host's sensors, as network links and
+// disks are. Other kinds, such as apps and peers, are known from the mesh.
 func targetsComeFromSenses(s Scope) bool {
 	return s == ScopeLink || s == ScopeDisk || s == ScopeUnit || s == ScopeSense
 }
@@ -116,9 +116,9 @@ func (e *Engine) troubleOf(now Boot, inst *ruleInstance) (t Trouble, found bool)
 	return t, e.isVariableMissingTooLong(now, inst)
 }
 
-// stepsReached returns the steps that the current incident has reached, whose emit actions decide its severity. A step that
-// waits only for the rule's own cooldown or rate limit counts as reached, because those delay its event but do not make the
-// incident less real.
+// stepsReached returns the escalation steps that the rule has reached for the current problem. The alerts in those steps
+// determine the problem's severity. A step that is delayed only by the rule's cooldown or rate limit is included, so that
+// throttling does not hide its alert.
 func (inst *ruleInstance) stepsReached() []Rung {
 	paced := inst.refusal == ReasonCooldown || inst.refusal == ReasonLimit
 	if inst.wantsToAct() && inst.tries == 0 && !paced && (len(inst.rule.edgeCounters) == 0 || inst.lastAction < inst.incidentStart) {
@@ -138,14 +138,14 @@ func mostUrgentEmit(steps []Rung) (name string, severity intent.Severity) {
 	return name, severity
 }
 
-// isVariableMissingTooLong reports whether the condition has been unknown for a long time, because a variable is missing that
-// the target should have.
+// isVariableMissingTooLong reports whether a missing value has prevented the rule's evaluation for too long. It ignores
+// values that are expected to be missing, such as those of a stopped copy.
 func (e *Engine) isVariableMissingTooLong(now Boot, inst *ruleInstance) bool {
 	if len(inst.rule.edgeCounters) > 0 || inst.unknownSince == unset || now-inst.unknownSince < unknownVarTroubleAfter {
 		return false
 	}
 	if inst.missingVar != 0 && (isUnreliableUnderHostLoad(inst.missingVar) || isAboutOtherHosts(inst.missingVar)) {
-		return false // selfDoubtGuard may be hiding this variable on purpose
+		return false // the engine hides these variables on purpose after a stall or under heavy load
 	}
 	switch _, named := inst.rule.Only(); inst.target.Scope {
 	case ScopeHost, ScopeApp:
@@ -155,12 +155,13 @@ func (e *Engine) isVariableMissingTooLong(now Boot, inst *ruleInstance) bool {
 	case ScopePeer:
 		return false // it is normal for a failed host to report no values
 	default:
-		return named // a wildcard scope also selects targets that never have the variable
+		// Complain only if the rule names this exact target. A wildcard may also match targets that never have the variable.
+		return named
 	}
 }
 
-// noteBlocked records why, and since when, an instance may not act. A routine reason, such as a cooldown or a mute, clears
-// that record instead.
+// noteBlocked records why and since when a rule's action is blocked, so that a long block can be reported. A routine reason,
+// such as a cooldown or maintenance, ends the block instead.
 func (inst *ruleInstance) noteBlocked(now Boot, why Reason) {
 	switch why {
 	case ReasonAsking, ReasonListening:
@@ -173,8 +174,8 @@ func (inst *ruleInstance) noteBlocked(now Boot, why Reason) {
 	}
 }
 
-// Undecided reports whether some rule's condition has held ever since this engine started, but not yet for the
-// required duration. The previous run of the agent may have reported that rule as a trouble.
+// Undecided reports whether it is too early after a restart to tell that earlier problems are gone. That is so while some
+// rule's condition has been true ever since the engine started, but not yet long enough for the rule to fire.
 func (e *Engine) Undecided() bool {
 	for _, inst := range e.rules.instances {
 		if inst.state == StatePending && inst.conditionHolds() && !inst.everFalse {

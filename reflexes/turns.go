@@ -9,17 +9,20 @@ import (
 // follow in growing batches. If it does not help, they stop and report a common cause. Each host gossips its Phase, and
 // decides by itself from the phases of the others. DESIGN.md has the reasons.
 const (
-	// minHostsForTurns is the number of hosts on which a rule must hold before they take turns.
+	// minHostsForTurns is the number of hosts that makes a problem widespread. If the same rule fires on this many, one host
+	// tries the action first while the others wait.
 	minHostsForTurns = 3
 	// MaxBatch is the largest number of hosts that try an action at the same time.
 	MaxBatch = 8
-	// PhaseRepeat is how often a host announces its phase. PhaseExpiry is how long other hosts consider an
-	// announcement valid.
+	// Hosts gossip their progress with a rule's action, so that they do not all act at once. PhaseRepeat is how often a host
+	// repeats that message, and PhaseExpiry is how long the message stays valid.
 	PhaseRepeat = 5 * time.Second
 	PhaseExpiry = 4 * PhaseRepeat
-	// turnExemption is how long a host may act without waiting for a turn after its action has helped.
+	// turnExemption is how long a host may repeat an action without waiting for other hosts, once the action has fixed the
+	// problem there.
 	turnExemption = 5 * time.Minute
-	// queuePlaceExpiry is how long a host keeps its place in the queue for a turn. The host renews the place each second.
+	// queuePlaceExpiry is how long a host keeps its place among the hosts that are waiting to run the same action. A waiting
+	// host renews its place each second.
 	queuePlaceExpiry = 3 * time.Second
 )
 
@@ -27,44 +30,46 @@ const (
 // hosts.
 type Phase uint8
 
-// The phases.
+// The phases that a host goes through when several hosts take turns to run the same rule's action.
 const (
-	PhaseIdle     Phase = iota // the host does not want to act
+	PhaseIdle     Phase = iota // the host has no need to run the rule's action
 	PhaseWaiting               // the host wants to act, and waits for its turn
-	PhaseRetrying              // the host waits for its turn, but has acted once before it heard of other hosts
+	PhaseRetrying              // the host is waiting to repeat the action, which it has already tried once
 	PhaseTrying                // the host has acted, and the effect is not known yet
-	PhaseHelped                // the host's action has helped
-	PhaseFailed                // the host's action has not helped
+	PhaseHelped                // the action has fixed the problem on that host
+	PhaseFailed                // the action has not fixed the problem on that host
 	PhaseLost                  // set locally, never gossiped: the host became unreachable while its result was awaited
 )
 
-// HostPhase is the phase of a rule on another host.
+// HostPhase is another host's progress with a rule's action, such as waiting, trying or failed.
 type HostPhase struct {
 	Host   string
 	Phase  Phase
-	Before bool // that host precedes the local one in the turn order that all hosts share
+	Before bool // if both hosts are waiting to act, the other host goes before this one
 }
 
-// Announcement is this host's progress with one rule, which it has to gossip to the other hosts now.
+// Announcement is a gossip message that tells the other hosts how far this host has got with one rule's action.
 type Announcement struct {
 	Version
 	Phase Phase
-	// Many is set if the rule holds on many hosts. PhaseFailed then stops the other hosts from acting.
+	// Many reports that the rule is firing on many hosts. In that case, the other hosts hold back their action if it fails
+	// on this one.
 	Many bool
 }
 
 // turnState is this host's state for one rule while hosts take turns to act on that rule.
 type turnState struct {
-	joined  bool     // the rule has held on many hosts, so this host must take turns while it wants to act
+	joined  bool     // the rule has fired on many hosts, so this host must queue with them before acting
 	granted bool     // it is this host's turn to act
-	held    bool     // at the last check, this host had to wait for its turn or stop for a common cause
-	awaited []string // other hosts that have acted or are about to, and have not reported success
+	held    bool     // at the last check, other hosts were ahead in the queue or the action had failed elsewhere
+	awaited []string // hosts that try the rule's action before this one, and have not reported success yet
 
-	queuedSince, queuedAt Boot // first and latest time that an action waited only for its turn; queuedAt starts unset
+	queuedSince, queuedAt Boot // when this host began waiting behind other hosts, and when it last renewed its place
 	provenUntil           Boot
 
-	// As of the last call of Engine.Announcements, some instance of the rule has tried an action that has not helped yet
-	// (onTrial), has found that it does not help (failed), or wants to act (wanted).
+	// These flags summarize all of the rule's targets, and Engine.Announcements updates them. onTrial: an action was tried
+	// and has not fixed the problem so far. failed: an action is known to be ineffective. wanted: an action is waiting to
+	// run.
 	onTrial, failed, wanted bool
 
 	announced   Phase
@@ -74,8 +79,8 @@ type turnState struct {
 
 func (r *Rung) needsTurnAmongHosts() bool { return r.needsExclusiveTarget() && !r.restartsExitedCopy }
 
-// applyOtherHostsPhases counts the other hosts that are trying this rule's action, that it has helped, and on which the
-// rule still holds. These counts decide whether this host must wait for its turn.
+// applyOtherHostsPhases takes in the other hosts' progress with this rule's action. It works out whether enough hosts are
+// affected that they must take turns, and whose results this host has to wait for.
 func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
 	trying, helped := 0, 0
 	involved := 1
@@ -85,8 +90,8 @@ func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
 		involved += boolToInt(other.Phase != PhaseIdle && other.Phase != PhaseHelped)
 	}
 
-	// If another host may start acting now, also await the hosts ahead in the queue. One of them is about to act, and its
-	// action may cut it off before it can announce that.
+	// If the next host in the queue may start now, watch the hosts ahead of this one as if they had already acted. A harmful
+	// action could take a host off the network before it announces its attempt.
 	free := trying < maxHostsActingAtOnce(helped)
 	t.awaited = t.awaited[:0]
 	for _, other := range a.Others {
@@ -96,13 +101,14 @@ func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
 		}
 	}
 
-	// The saved state does not say why an action was waiting, so after a restart the agent assumes that it was waiting for
-	// its turn.
+	// Queue with the other hosts if the rule fires on enough of them. Also queue if the agent restarted with this action
+	// pending and any other host is affected, because this host may have been in the queue before.
 	t.joined = t.joined || max(involved, a.SameRule) >= minHostsForTurns || inst.resumed && involved > 1
 }
 
-// refuseIfFailedElsewhere refuses an action that has already failed to help on another host. The host whose turn it is may go on
-// escalating, so that it reaches a later step that helps or alerts an operator.
+// refuseIfFailedElsewhere refuses an action that has already proved ineffective on another host. A host that was chosen to
+// try the action first is exempt. It continues with the rule's later actions, which may fix the problem or alert an
+// operator.
 func (t *turnState) refuseIfFailedElsewhere(inst *ruleInstance, others []HostPhase) Reason {
 	if !t.joined || t.granted && inst.onTrial {
 		return ReasonNone
@@ -127,8 +133,9 @@ func (t *turnState) refuseIfFailedElsewhere(inst *ruleInstance, others []HostPha
 	return ReasonCorrelated
 }
 
-// joinQueueAndCheckTurn enters the queue, and refuses an action until this host has the turn. Call it only for
-// an action that nothing else blocks: a host that cannot use the turn must not keep others waiting.
+// joinQueueAndCheckTurn keeps hosts with the same problem from all acting at once. It queues this host with the others, and
+// refuses the action until this host is next. Call it only if nothing else blocks the action, since a blocked host would
+// hold up those behind it.
 func (t *turnState) joinQueueAndCheckTurn(now Boot, inst *ruleInstance, a Authority) Reason {
 	if !t.isQueued(now) {
 		t.queuedSince = now
@@ -153,18 +160,19 @@ func (t *turnState) joinQueueAndCheckTurn(now Boot, inst *ruleInstance, a Author
 		return ReasonNone
 	}
 	if helped > 0 {
-		inst.blockedSince = unset // the queue is moving, so the wait is not a trouble
+		inst.blockedSince = unset // other hosts are making progress, so do not report this wait as a problem
 	}
 	return ReasonTurn
 }
 
 func (t *turnState) isQueued(now Boot) bool { return timeSince(now, t.queuedAt) < queuePlaceExpiry }
 
-// maxHostsActingAtOnce returns how many hosts may try an action at a time.
+// maxHostsActingAtOnce returns how many hosts may try an action at the same time. It starts at one, and grows with each host
+// on which the action has fixed the problem.
 func maxHostsActingAtOnce(hostsHelped int) int { return min(1+hostsHelped, MaxBatch) }
 
-// countHostsAheadInQueue returns how many hosts have a turn or get one before this host, and how many the action
-// has helped.
+// countHostsAheadInQueue counts the hosts that are running the action now, or will run it before this host. It also counts
+// the hosts on which the action has already worked.
 func countHostsAheadInQueue(others []HostPhase, retrying bool) (ahead, helped int) {
 	for _, other := range others {
 		switch {
@@ -177,8 +185,9 @@ func countHostsAheadInQueue(others []HostPhase, retrying bool) (ahead, helped in
 	return ahead, helped
 }
 
-// getsTurnBeforeThisHost reports whether another host waits for a turn and gets it before this host. Hosts that have already
-// acted come first, so that a harmful action reaches no further host.
+// getsTurnBeforeThisHost reports whether another host is ahead of this one in the queue to run an action. Hosts that are
+// retrying go before hosts that have not tried yet. If the action is harmful, it then hurts only hosts that have already run
+// it.
 func (h HostPhase) getsTurnBeforeThisHost(retrying bool) bool {
 	return h.Phase == PhaseRetrying && (h.Before || !retrying) || h.Phase == PhaseWaiting && h.Before && !retrying
 }
@@ -199,8 +208,8 @@ func (t *turnState) phase(now Boot) Phase {
 	return PhaseIdle
 }
 
-// shouldAnnounce reports whether to gossip the phase now: when it has changed, and then every PhaseRepeat. PhaseIdle is
-// repeated only twice, to make up for lost packets.
+// shouldAnnounce reports whether to gossip this host's progress with a rule's action now. Progress is sent when it changes,
+// and then at each PhaseRepeat. The return to idle is repeated only twice, to make up for lost packets.
 func (t *turnState) shouldAnnounce(now Boot, phase Phase) bool {
 	switch {
 	case phase != t.announced:
@@ -214,8 +223,9 @@ func (t *turnState) shouldAnnounce(now Boot, phase Phase) bool {
 	return true
 }
 
-// Announcements judges the effect of recent actions, and returns the phases to gossip. Call it soon after a rule fires or an
-// action ends, and then each second for as long as its second result is true.
+// Announcements returns the gossip messages that are due. They tell other hosts whether this host is waiting to act, and
+// whether its actions have worked. Call it soon after a rule fires or an action ends. Then call it each second for as long
+// as the second result is true.
 func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
 	now = e.advanceClock(now)
 	for _, s := range e.rules.list {
@@ -248,8 +258,8 @@ func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
 	return due, again
 }
 
-// endActionTrialIfHelped checks whether the instance's last action has helped. If so, this host may act on the rule without
-// waiting for its turn, for the time turnExemption.
+// endActionTrialIfHelped checks whether the rule's last action has fixed the problem. If so, this host may repeat the action
+// for a while without waiting for other hosts.
 func (m *stateMachine) endActionTrialIfHelped(now Boot, inst *ruleInstance) {
 	if inst.onTrial && inst.state != StateActing && m.actionHelped(now, inst) {
 		inst.onTrial, inst.shared.turn.provenUntil = false, now+turnExemption
@@ -259,20 +269,20 @@ func (m *stateMachine) endActionTrialIfHelped(now Boot, inst *ruleInstance) {
 func (m *stateMachine) actionHelped(now Boot, inst *ruleInstance) bool {
 	switch {
 	case inst.rule.firesOnEachEvent():
-		// The rule reacts to outside events, which no action can stop. So an action counts as helpful if it has left its
-		// target healthy.
+		// This rule fires on every outside event, such as a file change, so it has no condition that the action could clear.
+		// Count the action as a success if it ended without an error and its target is healthy.
 		return !inst.lastFailed && now >= inst.lastAction+settleTime && inst.actionTarget.healthyFor(now, settleTime)
 	case inst.currentStep().Do.Op == "stop" && inst.actionTarget.target == inst.target:
-		// A stopped target is never healthy, and its variables are unknown. So a stop has helped if it succeeded and the
-		// condition is no longer true.
+		// The usual test of success needs a healthy target, but this action stops the target. So require only that the stop
+		// succeeded, and that the rule's condition is no longer true.
 		return !inst.lastFailed && now >= inst.lastAction+stablePeriod && !inst.conditionHolds()
 	}
 	return m.isStable(now, inst)
 }
 
-// actionFailedToHelp reports whether this host's action has failed to help, so that the other hosts must stop. A host that
-// acted without a turn reports failure only after it has used all its steps; otherwise hosts that acted together would
-// stop each other.
+// actionFailedToHelp reports whether to tell the other hosts that the rule's action does not work, which stops them from
+// trying it. A host that was chosen to go first says so once its final disruptive action fails. Any other host waits until
+// it has no attempts left. Otherwise, hosts that happened to start together would stop each other halfway.
 func (inst *ruleInstance) actionFailedToHelp(now Boot) bool {
 	stepsLeft := func(from int) bool {
 		return slices.ContainsFunc(inst.rule.Rungs[from:], func(r Rung) bool { return r.needsTurnAmongHosts() })

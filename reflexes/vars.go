@@ -17,19 +17,19 @@ type Var struct {
 	Name   string
 	Type   expr.Type
 	Unit   string // such as "ratio", "bytes" or "seconds"; "" for plain numbers, strings and booleans
-	Scope  Scope  // the kind of target that has the variable
+	Scope  Scope  // the kind of object that the variable describes, such as a host or a disk
 	Source string // where the values come from, for the documentation
 	Doc    string // a one-line description
-	// MaxAge is the age after which a value is Unknown, unless the rule overrides it. Zero
-	// means that values do not expire, because the sense reports each change.
+	// MaxAge is the age after which a value is unknown, unless the rule overrides it. Zero means that values do not expire,
+	// because the sensor reports each change.
 	MaxAge time.Duration
 	// Edge marks a variable that counts single events, such as exits, and so only rises. See Fact.
 	Edge bool
-	// With is set for a detail of an event, such as exit.code, and names the counter of those events. Like the counter, the
-	// detail is available only while a new event is evaluated.
+	// With links a variable that describes an event to the counter of such events. For example, exit.code is linked to
+	// exit.count. Rules can read both only while they evaluate a new event.
 	With VarID
-	// Of and Window define a variable that the engine computes. Its value is the number of recent increments of a counter:
-	// Of names the counter, and Window is the time span.
+	// Of and Window define a count of recent events, which the engine computes. For example, exit.count_1m has Of =
+	// ExitCount and Window = time.Minute.
 	Of     VarID
 	Window time.Duration
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// conditionInput supplies the variables that the conditions of one rule instance read. Values that have expired, or that
-// selfDoubtGuard distrusts, read as unknown.
+// conditionInput supplies the values of variables to one rule's conditions. A value reads as unknown if it has expired, or
+// if an overload or stall of this host makes it unreliable.
 type conditionInput struct {
 	rule   *Rule
 	guard  *selfDoubtGuard
-	cells  []*varCell // the conditions' variables, and those that selfDoubtGuard needs to judge them
+	cells  []*varCell // the variables that the conditions read, plus those that show if the host is overloaded
 	now    Boot       // the time of the current evaluation
 	facts  []Fact     // the values that captureFacts last copied
-	sensed Boot       // the time of the newest captured fact
+	sensed Boot       // when the newest of the saved sensor readings was taken
 }
 
 // Value implements expr.Source.
@@ -77,7 +77,7 @@ func (w *conditionInput) captureFacts(now Boot) {
 	}
 }
 
-// lastChangedCell returns the most recently changed cell that the conditions read.
+// lastChangedCell returns the variable that changed most recently, among those that the rule's conditions read.
 func (w *conditionInput) lastChangedCell() *varCell {
 	var last *varCell
 	for _, c := range w.cells {

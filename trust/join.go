@@ -39,7 +39,7 @@ type JoinRequest struct {
 	// Renews is set if the host can renew its certificate, so that the certificate may be short-lived.
 	Renews bool `json:"renews,omitempty"`
 	// Addrs lists the addresses of the joining host's interfaces, and Advertise is the address that it is configured to
-	// advertise. The agent that receives the request checks whether it has any of these addresses itself.
+	// advertise. The receiving agent compares them with its own, to detect address conflicts between the two hosts.
 	Addrs     []netip.Addr `json:"addrs,omitempty"`
 	Advertise netip.Addr   `json:"advertise,omitzero"`
 }

@@ -171,7 +171,9 @@ func (a Authority) issueHostCertificate(public any, role, host string, now time.
 	}
 
 	if made := ca.NotBefore.Add(backdate); now.Before(made) {
-		now = made // the clock is behind: the certificate could expire before the CA becomes valid
+		// The local clock shows a time before the CA was created, so it is wrong. Use the CA's creation time, or the new
+		// certificate might already be expired.
+		now = made
 	}
 	tmpl, err := certTemplate(now, host)
 	if err != nil {

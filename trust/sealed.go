@@ -42,8 +42,8 @@ func Send(conn *tls.Conn, a Authority, purpose string, v any) error {
 	return nil
 }
 
-// Receive reads one message from Send into v. It reports whether the message is signed by the mesh's CA, which proves
-// that the sender holds the CA's key. An invalid signature is an error.
+// Receive is the counterpart of Send. It reads one message and decodes it into v. It reports whether the message is signed
+// by the mesh's CA, which proves that the sender holds the CA's key. An invalid signature is an error.
 func (i *Identity) Receive(conn *tls.Conn, purpose string, v any) (sealed bool, err error) {
 	b, err := readFrame(conn, maxMessage)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 const (
 	ALPNRaft = "ganglion-raft/1"
 	ALPNH2   = "h2"
-	ALPNNATS = "ganglion-nats/1" // a NATS client connection from another host, which may subscribe
+	ALPNNATS = "ganglion-nats/1" // NATS client protocol, with which another host subscribes to events
 	ALPNJoin = "ganglion-join/1"
 
 	// ALPNRaftProved is like ALPNRaft, but both ends first prove that they are Raft servers.
@@ -59,8 +59,9 @@ func (a trustAnchor) verifyAt(leaf *x509.Certificate, usage x509.ExtKeyUsage, no
 	return err
 }
 
-// verifyPeer verifies the other end of any connection except a join. Its certificate must be signed by the mesh's CA
-// for this usage, belong to this mesh, and have one of the roles. It must not have expired at now, except on ALPNKeys.
+// verifyPeer verifies the other end of a connection. Its certificate must be signed by the mesh's CA for the given usage,
+// belong to this mesh, and carry one of the allowed roles. An expired certificate is refused, except on ALPNKeys, the
+// protocol that renews certificates.
 func (a trustAnchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles []string, now time.Time) error {
 	if cs.Version != tls.VersionTLS13 {
 		return errors.New("verify peer: not TLS 1.3")

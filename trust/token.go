@@ -28,7 +28,7 @@ var tokenAlphabet = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithP
 type Token struct {
 	CAHash string // SHA-256 of the CA's certificate, in lower-case hex
 	Role   string
-	ID     string // names the token in lists and when it is revoked; not secret
+	ID     string // public identifier, used to list and revoke the token
 	Secret string
 }
 

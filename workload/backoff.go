@@ -48,7 +48,8 @@ const (
 	crashesExpire = 10 * time.Minute
 )
 
-// Crashes counts the failures of a copy that led to a restart, within crashWindow of the last one.
+// Crashes summarizes a copy's recent crashes: when the latest one happened, and how many there were in the crashWindow up to
+// then. Only crashes that led to a restart count.
 type Crashes struct {
 	Count int
 	Last  time.Time

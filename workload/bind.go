@@ -14,16 +14,16 @@ import (
 type Bind struct {
 	// Source is the trusted part of the path on the host: no copy can change it, so it may contain symlinks.
 	Source string `json:"source"`
-	// Below is the rest of the path on the host, relative to Source. Copies may write there, so a symlink in it fails the
-	// start.
+	// Below is an optional subpath of Source: the mounted path is Source/Below. This part is untrusted, because a copy could
+	// replace it with a symlink to anywhere on the host. So the start fails if it contains a symlink.
 	Below    string `json:"below,omitempty"`
 	Path     string `json:"path"`
 	ReadOnly bool   `json:"read_only,omitempty"`
 	// Fill populates an empty source directory with the files and the owner that the image has at Path. It requires the
 	// field Below to be set.
 	Fill bool `json:"fill,omitempty"`
-	// Host marks a path of the host that ganglion does not manage. The bind then includes the file systems that are
-	// mounted below it, and no mount point is created inside a read-only one.
+	// Host marks a source path that ganglion does not manage. Such a mount is recursive: it includes the file systems
+	// mounted below the source. If ReadOnly is also set, ganglion creates no mount points inside it.
 	Host bool `json:"host,omitempty"`
 	// Hide lists directories inside the bind mount that appear empty to the copy. The paths are relative, and contain no
 	// symlinks.

@@ -41,10 +41,11 @@ type Container struct {
 	// ExtraHosts holds additional entries for the copy's /etc/hosts; see intent.Run.
 	ExtraHosts map[string]string `json:"extra_hosts,omitempty"`
 
-	// Since is an earlier generation whose scratch files (its writes outside of volumes) the copy keeps, because all later
-	// generations were only reloads. 0 stands for the copy's own generation.
+	// Since lets a container's writable layer survive reloads of its configuration, each of which raises Spec.Generation. It
+	// is the generation for which the layer was created. 0 means the current generation.
 	Since uint64 `json:"since,omitempty"`
-	// Clean makes this start delete the copy's scratch files first. Spec.Equal ignores it.
+	// Clean requests that the container's writable layer be deleted before the container starts. Spec.Equal ignores this
+	// field.
 	Clean bool `json:"-"`
 }
 
@@ -53,7 +54,7 @@ func (c *Container) OwnNetwork() bool {
 	return c != nil && !(intent.Run{Network: c.Network}).HostNetwork()
 }
 
-// Cleans reports whether the start deletes the copy's scratch files. c may be nil.
+// Cleans reports whether the container's writable layer is to be deleted before it starts. c may be nil.
 func (c *Container) Cleans() bool { return c != nil && c.Clean }
 
 // Net is the network namespace that the agent has made for a copy.
@@ -82,8 +83,8 @@ func (c *Container) equal(o *Container) bool {
 		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net
 }
 
-// Equal reports whether two specs describe the same start. It ignores the terms of their leases, and compares only whether
-// each has one.
+// Equal reports whether two specs would run a copy in the same way. Of the lease, it compares only whether there is one, not
+// its token or expiry.
 func (s *Spec) Equal(o *Spec) bool {
 	return s.ID == o.ID && s.Version == o.Version && s.Generation == o.Generation &&
 		slices.Equal(s.Command, o.Command) && maps.Equal(s.Env, o.Env) && EqualSecrets(s.Secrets, o.Secrets) &&

@@ -64,13 +64,15 @@ type Spec struct {
 	Version    string            `json:"version"`
 	Generation uint64            `json:"generation"` // incremented each time the copy is placed, or a restart is requested
 	Command    []string          `json:"command"`
-	Env        map[string]string `json:"env"`               // the user's variables and PORT_*; drivers add GANGLION_*, PATH and STATE_DIR
-	User       string            `json:"user,omitempty"`    // user to run as; empty: a private unprivileged one, or the agent's if it is not root
-	Package    string            `json:"package,omitempty"` // directory of the unpacked artifact; empty: none
-	Dir        string            `json:"dir,omitempty"`     // working directory; defaults to Package, or without one to the copy's own directory
-	CPU        float64           `json:"cpu,omitempty"`     // CPU limit in cores, enforced where cgroups allow
-	Memory     int64             `json:"memory,omitempty"`  // memory limit in bytes, enforced where cgroups allow
-	Settings   Settings          `json:"settings,omitzero"`
+	Env        map[string]string `json:"env"` // the user's variables and PORT_*; drivers add GANGLION_*, PATH and STATE_DIR
+	// User is the user to run as. The default is a private unprivileged user. An agent that does not run as root uses its
+	// own user instead.
+	User     string   `json:"user,omitempty"`
+	Package  string   `json:"package,omitempty"` // directory of the unpacked artifact; empty: none
+	Dir      string   `json:"dir,omitempty"`     // working directory; defaults to Package, or without one to the copy's own directory
+	CPU      float64  `json:"cpu,omitempty"`     // CPU limit in cores, enforced where cgroups allow
+	Memory   int64    `json:"memory,omitempty"`  // memory limit in bytes, enforced where cgroups allow
+	Settings Settings `json:"settings,omitzero"`
 	// Container is set for a copy that runs an image.
 	Container *Container `json:"container,omitempty"`
 	// Volumes are the copy's data directories, each mounted at a path that only this copy sees.
@@ -80,10 +82,11 @@ type Spec struct {
 	// Secrets are the copy's secrets, sorted by name. SecretFiles provides them as files, and Driver.Start sets their
 	// environment variables. The Spec of an adopted copy has none.
 	Secrets []Secret `json:"-"`
-	// Streams is set for a one-off command, which uses these streams in place of the log. Its Argv and Term are ignored.
+	// Streams supplies stdin, stdout and stderr for a one-off command, whose output then bypasses the log. Streams.Argv and
+	// Streams.Term are ignored.
 	Streams *Command `json:"-"`
-	// Empty says why the copy's volumes started without data, for an app with peers = true. The copy gets it as
-	// GANGLION_EMPTY; see topology.EmptyCause.
+	// Empty tells a member of a clustered app why its volumes have no data. The program receives it in the environment
+	// variable GANGLION_EMPTY. It is set only if the app declares `peers = true`; see topology.EmptyCause.
 	Empty string `json:"empty,omitempty"`
 	// Once marks a job. If the job exits while no agent runs, the driver should keep its exit status for the next agent; see
 	// the interface Ends.
@@ -102,9 +105,9 @@ type Spec struct {
 // VolumesDir is the subdirectory of a copy's own directory that holds its volumes.
 const VolumesDir = "volumes"
 
-// SourceRecord is the suffix of the file that records a volume's source: NAME.source. That file lies beside the
-// volume's directory, so it moves with the copy's directory, and a program that serves the volume cannot expose it. A
-// volume with such a record gets no files from an image.
+// SourceRecord is the suffix of NAME.source, the file that records where a volume's content came from. A volume with this
+// file is not filled from an image. The file is stored next to the volume's directory, so it moves with the data. It is not
+// inside the volume, where a web server might expose it.
 const SourceRecord = ".source"
 
 // Volume is the directory VolumesDir/Name of a copy, which the copy also sees mounted at Path.
@@ -113,8 +116,8 @@ type Volume struct {
 	Path string `json:"path"`
 }
 
-// LeaseNow returns s.Lease, which must not be nil, with the latest deadline. A driver calls it once the copy's keeper
-// process runs, because on a busy host the lease may have been renewed by then.
+// LeaseNow returns s.Lease, updated with any renewal since the Spec was made. Drivers call it at the end of a start, because
+// a slow start can outlast the original deadline. s.Lease must not be nil.
 func (s Spec) LeaseNow() Lease {
 	lease := *s.Lease
 	if s.Renewed != nil {
@@ -141,9 +144,10 @@ type Exit struct {
 	Signal syscall.Signal // the signal that killed the process; 0 if it exited by itself
 	Ran    time.Duration
 	At     time.Time // when the driver saw the exit; it has a monotonic clock reading
-	Fenced bool      // the keeper process stopped the copy because its lease expired
+	Fenced bool      // the copy is a singleton, and was stopped because its lease expired
 	OOM    OOM
-	// Successor is the new instance, if systemd or the copy's keeper process has already restarted the copy.
+	// Successor is the new instance, if the copy has already been restarted without the agent. systemd can do that, and so
+	// can the helper process that supervises a singleton.
 	Successor *Instance
 }
 

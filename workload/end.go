@@ -8,8 +8,8 @@ type End struct {
 	Exit     Exit
 }
 
-// Ends is an optional interface of a Driver that keeps the exit statuses of jobs (Spec.Once) until the agent has saved them.
-// A job's success then counts even if no agent ran at the time. Its methods may be called from any goroutine.
+// Ends is an optional interface of a Driver that stores the exit statuses of jobs until the agent has saved them. A job that
+// finishes while the agent is down therefore does not lose its result. Its methods may be called from any goroutine.
 type Ends interface {
 	// Ended returns the last stored exit status of each copy that Driver.Adopt did not find running. It is called once,
 	// after Adopt.
@@ -18,8 +18,8 @@ type Ends interface {
 	Forget(id CopyID)
 }
 
-// Knows reports whether the saved supervisor state m already accounts for the exit of instance i, because it was saved after
-// that exit was reported and counted.
+// Knows reports whether the exit of instance i was already handled when this state was saved. If so, the exit must not be
+// reported or counted again.
 func (m Memory) Knows(i Instance) bool {
 	g := i.Spec.Generation
 	switch {

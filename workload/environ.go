@@ -9,7 +9,8 @@ import (
 // PlainPath is the default PATH of every copy, in which a command without a slash is looked up.
 const PlainPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// StateDirVar is the variable that holds the copy's state directory if its app gives STATE_DIR another value.
+// StateDirVar is the environment variable that holds the path of a copy's state directory when the usual one, STATE_DIR, is
+// taken by the app itself.
 const StateDirVar = "GANGLION_STATE_DIR"
 
 // Environ returns the sorted environment for the nth start of a copy. To s.Env it adds the GANGLION_* variables, such as the

@@ -8,7 +8,7 @@ type Finder interface {
 	// Displaced returns the adopted copies that still write to a data_dir that was moved or
 	// replaced by a backup, each with the reason.
 	Displaced() map[CopyID]string
-	// EndLeftovers kills the orphaned processes of copies that do not run and that the host does not keep, according to the
-	// callback. No later start would clean them up.
+	// EndLeftovers kills processes that are left over from copies that no longer run. It skips the copies for which the
+	// callback returns true. Their next start cleans up after them.
 	EndLeftovers(ctx context.Context, kept func(CopyID) bool) error
 }

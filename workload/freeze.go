@@ -12,10 +12,10 @@ type Freezer interface {
 	Freeze(ctx context.Context, held func(app string) bool) error
 }
 
-// Freezable is an optional interface of a Handle whose keeper process restarts the copy. It lets a hard freeze turn
-// those restarts off.
+// Freezable is an optional interface of a Handle, for a singleton whose helper process restarts it without asking the agent.
+// It lets `ganglion freeze --hard` suspend those restarts.
 type Freezable interface {
-	// Freeze tells the keeper process to leave restarts of the copy to the agent (true), or to resume them (false). It
-	// returns once the keeper has accepted that, or ctx ends.
+	// Freeze turns the automatic restarts by the copy's helper process off (true) or back on (false). While they are off,
+	// only the agent restarts the copy. Freeze returns once the helper has confirmed the change, or ctx ends.
 	Freeze(ctx context.Context, hold bool) error
 }

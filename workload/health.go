@@ -12,8 +12,8 @@ import (
 // Outcome is the result of one probe.
 type Outcome int
 
-// The values of Outcome. Unknown is an inconclusive probe, such as a timeout on a starved host. For up to
-// maxInconclusive, it neither counts as a failure nor clears one.
+// The values of Outcome. Unknown is an inconclusive probe, such as a timeout on a starved host. It counts as neither a pass
+// nor a failure, unless probes have been inconclusive for a whole minute (maxInconclusive).
 const (
 	Passed Outcome = iota
 	Failed
@@ -22,11 +22,11 @@ const (
 
 const (
 	firstProbeInterval = 100 * time.Millisecond // initial interval between probes after a start; doubles up to CheckPolicy.Every
-	// maxInconclusive is how long all probes of a check may be inconclusive before they count as failed. A busy host excuses
-	// them only for so long, because the copy itself may be causing the load.
+	// maxInconclusive is how long a check's timeouts are ignored because the host is overloaded. After that they count as
+	// failures, since the copy itself may be causing the load.
 	maxInconclusive = time.Minute
-	// doubtAfter is how long a check may go without a pass before traffic is steered away from the copy. With the
-	// default interval, that happens at the second probe.
+	// doubtAfter is how long a check may keep failing or timing out before traffic is steered away from the copy. It is just
+	// under the default check interval of 5 s, so two bad probes in a row are enough.
 	doubtAfter = 4 * time.Second
 )
 
@@ -39,10 +39,12 @@ type healthTracker struct {
 }
 
 type checkState struct {
-	due               time.Time
-	inFlight          bool
-	tries             int
-	passed            bool // the check has passed since this start; a port-selecting check needs only a result
+	due      time.Time
+	inFlight bool
+	tries    int
+	// passed is set once the check has passed since the copy started. A check that only decides who gets a port's traffic
+	// must not block readiness, so for it a failure counts too.
+	passed            bool
 	selected          bool
 	unhealthy         bool      // the check has failed CheckPolicy.Failures times in a row
 	fails             int       // failures in a row after the grace period
@@ -53,7 +55,8 @@ type checkState struct {
 	why               string
 }
 
-// newHealthTracker returns the tracker for a start. Policy.Settle applies only to a newly started copy without health checks.
+// newHealthTracker begins tracking the health of a copy that was just started or adopted. A newly started copy without
+// health checks counts as ready once it has run for Policy.Settle.
 func newHealthTracker(now time.Time, p Policy, adopted bool) healthTracker {
 	h := healthTracker{began: now, policy: p, checks: make([]checkState, len(p.Checks)), adopted: adopted}
 	for i := range h.checks {
@@ -123,7 +126,9 @@ func (h *healthTracker) recordProbeResult(now time.Time, in Probed) {
 			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
 	default:
-		if !c.passed && !h.adopted { // set no reason for an adopted copy: it keeps its traffic as long as it has none
+		// Explain why a new copy is not ready yet. Skip this for a copy adopted after an agent restart, because any such
+		// reason would take it out of load balancing.
+		if !c.passed && !h.adopted {
 			c.why = p.Name + ": " + in.Why + "; the host is busy"
 		}
 	}
@@ -146,8 +151,8 @@ func (h *healthTracker) isReady(now time.Time) bool {
 	return now.Sub(h.began) >= h.policy.Settle
 }
 
-// trafficDivertReason returns why traffic should avoid the copy, if a check has not passed lately, and otherwise "". Unlike
-// failingCheck, it makes no allowance for a busy host, because it only steers traffic and restarts nothing.
+// trafficDivertReason returns the reason to send traffic to other copies, or "" if there is none. The reason is a check that
+// has not passed lately. Even timeouts on an overloaded host count here, because diverting traffic restarts nothing.
 func (h *healthTracker) trafficDivertReason() string {
 	for i := range h.checks {
 		if h.checks[i].doubtful {

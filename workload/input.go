@@ -32,9 +32,11 @@ type Input interface{ input() }
 type (
 	// Want sets the desired state of the copy. A nil Target means that this host should not have the copy.
 	Want struct{ Target *Target }
-	// Adopted reports a copy that an earlier agent left running. The only input that may precede it is Recalled.
+	// Adopted reports a copy that an earlier agent left running. It must be the supervisor's first input, apart from the one
+	// that restores the saved state.
 	Adopted struct{ Instance Instance }
-	// Recalled passes in the supervisor state that an earlier agent saved. No other input may come before it.
+	// Recalled is the input that restores a supervisor's saved state after an agent restart. It must come before any other
+	// input.
 	Recalled struct{ Memory Memory }
 	// Started reports that a Start action has succeeded.
 	Started struct{ Instance Instance }
@@ -42,7 +44,7 @@ type (
 	StartFailed struct {
 		Kind     Failure
 		Why      string
-		Patience time.Duration // for FailedTaken: how long the port may stay in use before the copy has failed
+		Patience time.Duration // if a static port is in use: how long to retry before marking the copy as failed
 	}
 	// Exited reports an exit of the copy that no Stop action asked for.
 	Exited struct{ Exit Exit }
@@ -114,9 +116,9 @@ type Action interface{ action() }
 type (
 	// Emit asks the caller to record an event. If a Start action follows, the recording must not delay it.
 	Emit struct{ Note Note }
-	// Start asks the caller to start the copy for the Nth time, and to answer with Started or StartFailed. Fast marks an
-	// immediate restart, which no check before the exec may delay. Clean asks to first delete the files that the copy wrote
-	// outside its volumes, because it keeps failing.
+	// Start asks the caller to start the copy for the Nth time, and to answer with Started or StartFailed. If Fast is set,
+	// this is an immediate restart, and the caller must skip any slow pre-start checks. If Clean is set, the copy keeps
+	// failing, and the caller must first delete the files that it wrote outside its volumes.
 	Start struct {
 		N     int
 		Fast  bool
@@ -161,19 +163,21 @@ const (
 
 // Note is an event in the life of a copy. Its Kind decides which fields are set.
 type Note struct {
-	Kind     NoteKind
-	Cause    NoteKind      // kind of the earlier event that caused this one (the latest of that kind), if any
+	Kind NoteKind
+	// Cause links this event to the most recent event of the given kind, as a restart is linked to the exit before it. It
+	// may be empty.
+	Cause    NoteKind
 	Instance Instance      // the new instance for started, ready and restarted events; otherwise the last one
 	Exit     Exit          // how the process ended; set for exited, fenced and stopped events
 	After    time.Duration // time from the start to a ready event, or from the last exit to a restarted event
-	By       string        // who restarted the copy: "agent", "pid1" or "keeper"
-	Why      string        // the reason, for unhealthy, stopped, needs_human and deselected events
+	By       string        // who restarted the copy: "agent", "pid1" (systemd) or "keeper" (a singleton's helper)
+	Why      string        // why the copy is unhealthy, was stopped, needs an operator, or lost a port's traffic
 	Check    string        // name of the failing check, for an unhealthy event
 	Count    int           // consecutive check failures (unhealthy), or restarts in the window (needs_human)
 
 	WhyIsExit bool   // for a needs_human event: Why describes how the program exited
 	Signalled bool   // for a reloaded event: the copy was sent SIGHUP
-	Port      string // the port for which the copy was selected or deselected
+	Port      string // the port whose traffic the copy now gets (NoteSelected) or has lost (NoteDeselected)
 }
 
 func (o *Output) emit(n Note) { o.Actions = append(o.Actions, Emit{Note: n}) }

@@ -13,8 +13,8 @@ type Lease struct {
 	// Token is the fencing token: the Raft log index at which the lease was granted, so later grants have higher tokens. The
 	// copy gets it as GANGLION_TOKEN.
 	Token uint64 `json:"token"`
-	// Deadline is the time since boot at which the copy is killed. All its processes are gone within the kill allowance
-	// (K) after that.
+	// Deadline is when the lease expires and the copy is killed, as time since boot. The lease protocol allows a short
+	// margin after that for all its processes to die: the kill allowance (K).
 	Deadline time.Duration `json:"deadline"`
 	// Fence is how long before Deadline the stop signal is sent. It is the app's stop grace period, capped at MaxFence.
 	Fence time.Duration `json:"fence"`
@@ -33,10 +33,11 @@ func (l Lease) Live(now time.Duration) bool { return now < l.Deadline-l.Fence }
 // Leased is implemented by the Handle of a copy under a lease. Its methods may be called
 // from any goroutine.
 type Leased interface {
-	// Extend moves the lease's deadline, and returns once the keeper process has accepted it or ctx ends. It fails without
-	// effect if the deadline is earlier than the current one, the token does not match, or the keeper has exited.
+	// Extend moves the lease's deadline. It returns once the helper process that enforces the lease has accepted it, or ctx
+	// ends. It fails without effect if the deadline is earlier than the current one, the token does not match, or the helper
+	// has exited.
 	Extend(ctx context.Context, token uint64, deadline time.Duration) error
-	// Lease returns the lease with the deadline that the keeper process currently enforces.
+	// Lease returns the lease, with the deadline that is currently being enforced.
 	Lease() Lease
 }
 

@@ -20,15 +20,16 @@ type Memory struct {
 	Restarts   []time.Time // the times of the last restarts, for the restart window; read-only
 	RetryAt    time.Time   // when the back-off ends; zero: none
 	Why        string      // why the copy does not run
-	OOM        OOM         // the OOM kill, if any, of the exit that Why describes
-	Held       bool        // the copy has exited, and a hard freeze keeps it from being restarted
+	OOM        OOM         // details of the OOM kill, if that is what ended the copy's last run
+	Held       bool        // the copy has exited, and an operator has suspended restarts (ganglion freeze --hard)
 	Completed  uint64      // the last generation that ran to completion; 0: none
-	// ReloadedFrom is set if the running instance was reloaded to a newer generation. It is the generation with which the
-	// driver started the instance, and Version is the version after the reload.
+	// ReloadedFrom and Version are set if the running process was reloaded instead of restarted. Drivers do not record
+	// reloads, so they are saved here. ReloadedFrom is the generation with which the process started. Version is the app
+	// version that it runs now.
 	ReloadedFrom uint64
 	Version      string
-	// Begun is set for a job that must never be retried, and is the last generation whose start was attempted. The caller
-	// saves it before the start, and it survives a reboot. Supervisor.Memory leaves it 0.
+	// Begun ensures that a job without retries starts at most once. It holds the last generation for which a start was
+	// attempted. The caller sets and saves it before the start, so that it survives a reboot. The Supervisor never sets it.
 	Begun uint64
 }
 
@@ -66,9 +67,9 @@ func (m Memory) equalScalars(o Memory) bool {
 		m.ReloadedFrom == o.ReloadedFrom && m.Version == o.Version
 }
 
-// restoreSavedState restores the state that an earlier agent saved. An instance that ran then and was not adopted has
-// exited with unknown status. If it had a lease it counts as fenced, because its keeper process would have restarted it
-// until the lease expired.
+// restoreSavedState restores the state that the agent saved before it restarted. If the copy was running then and is gone
+// now, it counts as having exited with unknown status. A singleton is restarted even without the agent while its lease
+// lasts. So if a singleton is gone, its lease is taken to have expired.
 func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	m := s.recalled
 	s.recalled = Memory{}
@@ -117,7 +118,8 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	}
 }
 
-// instance rebuilds the instance that ran when m was saved, as far as m knows it.
+// instance describes the process that was running when this state was saved. Only its version, generation, start number and
+// fencing token are filled in.
 func (m Memory) instance(version string) Instance {
 	spec := Spec{Version: version, Generation: m.Generation}
 	if m.Token != 0 {

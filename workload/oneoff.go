@@ -4,12 +4,13 @@ package workload
 // under a separate copy number and with Spec.Streams. It shares the owner's directory. All its other resources are its own,
 // and purging a one-off removes only those.
 const (
-	oneOffStep = 1_000_000 // the nth one-off's number is its owner's plus n times this; copy numbers are lower
+	oneOffStep = 1_000_000 // spaces the ids of one-off commands: those of web/2 are web/1000002, web/2000002, …
 	// MaxOneOffs is how many one-offs a copy may have at once.
 	MaxOneOffs = 32
 )
 
-// OneOff returns the id of a one-off of the copy. nth is from 1 to MaxOneOffs.
+// OneOff returns the id under which a one-off command runs with this copy's settings. Concurrent commands are numbered from
+// 1 to MaxOneOffs.
 func (id CopyID) OneOff(nth int) CopyID { return CopyID{App: id.App, N: id.N + nth*oneOffStep} }
 
 // IsOneOff reports whether id names a one-off.
@@ -19,16 +20,17 @@ func (id CopyID) IsOneOff() bool { return id.N >= oneOffStep }
 // itself.
 func (id CopyID) Owner() CopyID { return CopyID{App: id.App, N: id.N % oneOffStep} }
 
-// scratchOffset is added to a copy's number to number the temporary copy in which its backup is verified. It is above every
-// regular copy number, and below those of one-off commands.
+// scratchOffset reserves a range of copy numbers for restore tests of backups. For example, the test of web/2 uses the
+// directory of web/500002. The range lies above all regular copies and below those of one-off commands.
 const scratchOffset = 500_000
 
-// Scratch returns the id of the temporary copy into which a backup of this copy is restored for verification. The id is that
-// of a one-off command of a copy that does not exist, so it shares no real copy's directory.
+// Scratch returns the id of the temporary copy in which a backup of this copy is test-restored. Drivers run it like a
+// one-off command, but in a separate directory, so it cannot touch real data.
 func (id CopyID) Scratch() CopyID { return CopyID{App: id.App, N: id.N + scratchOffset}.OneOff(1) }
 
 // IsScratch reports whether id names a temporary copy for verifying a backup, or the directory of one.
 func (id CopyID) IsScratch() bool { return id.Owner().N >= scratchOffset }
 
-// Number returns the number of the regular copy that id names, or that its one-off or scratch copy belongs to.
+// Number returns the copy number as users know it, without the offsets that mark one-off commands and restore tests. For
+// example, it is 2 for both web/2 and web/1000002.
 func (id CopyID) Number() int { return id.N % scratchOffset }

@@ -14,7 +14,8 @@ type Desired struct {
 	Continues  Continues
 }
 
-// Observed is a running copy, as a driver reports it. Several may have the same ID if an agent died between two steps.
+// Observed is a running copy, as a driver reports it. A crash of the agent can leave duplicates, so several may have the
+// same ID.
 type Observed struct {
 	ID         CopyID
 	Version    string
@@ -25,7 +26,8 @@ type Observed struct {
 // OpKind is the kind of an operation on a copy.
 type OpKind string
 
-// The operations. OpKeep leaves a running copy as it is. OpStop for a copy that this host should not have removes that copy.
+// The operations. OpKeep leaves a running copy as it is. OpStop stops a copy, and also removes it if it is no longer
+// assigned to this host.
 const (
 	OpStart   OpKind = "start"
 	OpKeep    OpKind = "keep"

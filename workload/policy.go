@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// DefaultStable is how long a copy must be ready before its back-off is reset. It can be short, because the restart
-	// limit still slows a crash loop: a stable period does not clear the restart window.
+	// DefaultStable is how long a copy must stay ready before its restart back-off is reset. It can be short, because a
+	// crash loop is still slowed by the separate limit on restarts per time window.
 	DefaultStable = 10 * time.Second
 	// DefaultSettle is how long a copy without checks must run to count as
 	// ready: long enough to tell a program that refuses its arguments from one
@@ -23,18 +23,20 @@ const (
 
 // Policy holds the settings of an app that Supervisor needs.
 type Policy struct {
-	Once       bool          // the app is a job: it is not restarted after exit code 0, or after Limit retries
-	MayEnd     bool          // the app is a service that, after exit code 0, is not restarted until the next boot
-	Timeout    time.Duration // for a job: the longest run time of one instance; 0: no limit
-	Limit      int           // restarts within Window before an alert (needs_human); for a job, total retries, or 0
+	Once    bool          // the app is a job: it is not restarted after exit code 0, or after Limit retries
+	MayEnd  bool          // the app is a service that, after exit code 0, is not restarted until the next boot
+	Timeout time.Duration // for a job: the longest run time of one instance; 0: no limit
+	// Limit is how often a service may restart within Window before an operator is alerted. For a job it is the total number
+	// of retries, and 0 allows none.
+	Limit      int
 	Window     time.Duration //
 	BackoffMax time.Duration // longest wait between restarts; always used once the restart limit is exceeded
 	Stable     time.Duration // being ready for this long resets the back-off
 	Settle     time.Duration // how long a copy without health checks must run to count as ready
 	Stop       StopRule
 	Checks     []CheckPolicy
-	// Patient lets a copy start slowly: until its generation has first been ready, failing checks neither stop it nor mark
-	// it as failed.
+	// Patient gives a copy unlimited time to start up. Until it has been ready once, failing checks neither stop it nor mark
+	// it as failed. This applies anew to each generation.
 	Patient bool
 }
 
@@ -51,7 +53,7 @@ type CheckPolicy struct {
 	Timeout  time.Duration
 	Grace    time.Duration // failures count only after this time since the start
 	Failures int           // number of consecutive failures that make the copy unhealthy
-	Live     bool          // whether an unhealthy copy is also restarted
+	Live     bool          // a liveness check: failing it restarts the copy, besides making it not ready
 	GraceKey string        // name of the setting for Grace, for messages; empty means "check.grace"
 	Selects  string        // the port whose connections go only to copies that pass this check; see intent.Check
 }

@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// Continues says which running instances can be moved to a target's generation by a reload, without a restart. The zero
-// value allows none.
+// Continues says whether a running copy can be brought up to date by a reload instead of a restart. That depends on the
+// generation that it runs. The zero value always requires a restart.
 type Continues struct {
 	Since  uint64 // instances of this generation or a later one can be reloaded
 	Signal uint64 // an instance of a generation before this one needs a SIGHUP when it is reloaded
@@ -35,8 +35,9 @@ func withVersion(inst Instance, version string, generation uint64) *Instance {
 	return &inst
 }
 
-// replacementInstance returns the instance that systemd or a keeper process started in place of the one that exited, or nil.
-// Drivers know nothing of reloads, so the new instance is given the version and generation of the old one.
+// replacementInstance returns the new process if the copy was already restarted without the agent, for example by systemd.
+// Otherwise it returns nil. The driver reports the version of the original start, which a reload may have outdated. So the
+// version and generation are taken from the process that exited.
 func replacementInstance(gone *Instance, exit Exit) *Instance {
 	if exit.Successor == nil {
 		return nil

@@ -11,7 +11,9 @@ import (
 // Secret is the value of a secret for one copy. It exists only in memory: no record of a Spec
 // holds it, and fmt prints only its name.
 type Secret struct {
-	Name  string // the secret's file name; empty for an environment variable that only embeds secrets
+	// Name is the secret's file name. It is empty if the value is passed only in an environment variable, such as a URL that
+	// contains a password.
+	Name  string
 	Env   string // name of an environment variable that also gets the value; empty: none
 	Value []byte
 }
@@ -63,7 +65,9 @@ func DeclaredEnv(environ []byte) map[string]string {
 			env[name] = value
 		}
 	}
-	hidden := "," + env[SecretNamesVar] + ",STATE_DIR,PATH," // searched as a string, not split, because a variable's name may contain commas
+	// The list is searched for ",NAME," below. Splitting it at commas would miss a secret whose variable name itself
+	// contains a comma.
+	hidden := "," + env[SecretNamesVar] + ",STATE_DIR,PATH,"
 	maps.DeleteFunc(env, func(name, _ string) bool {
 		return strings.Contains(hidden, ","+name+",") || strings.HasPrefix(name, "GANGLION_")
 	})

@@ -8,8 +8,8 @@ import (
 // markDelimiter encloses the name in a SecretMark. It is NUL, which no argument of a program can contain.
 const markDelimiter = "\x00"
 
-// SecretMark returns the marker that replaces the value of a secret in the words of a command. Records of a Spec hold
-// only the marker, and a driver calls Reveal just before the exec.
+// SecretMark returns the placeholder that stands for a secret in a command's arguments. It keeps the value out of any Spec
+// that is stored on disk. The driver substitutes the value just before the exec; see Spec.Reveal.
 func SecretMark(name string) string { return markDelimiter + name + markDelimiter }
 
 // HasSecretMark reports whether text holds a SecretMark.
@@ -35,7 +35,7 @@ func (s Spec) Reveal(text string) string {
 	})
 }
 
-// RevealAll returns the words of a command with each SecretMark replaced by the secret's value.
+// RevealAll returns a command's arguments with each secret's placeholder replaced by its value.
 func (s Spec) RevealAll(words []string) []string {
 	words = slices.Clone(words)
 	for i := range words {

@@ -27,7 +27,8 @@ func (h *healthTracker) selectedPorts() (ports []string) {
 	return ports
 }
 
-// onProbed records the result of a probe, and emits an event if it has selected or deselected the copy for a port.
+// onProbed records the result of a health check. Some checks decide whether the copy gets a port's traffic, for example as a
+// database primary. If that decision changes, onProbed emits an event.
 func (s *Supervisor) onProbed(now time.Time, in Probed, out *Output) {
 	if s.inst == nil || in.Check < 0 || in.Check >= len(s.health.checks) {
 		return
@@ -35,7 +36,9 @@ func (s *Supervisor) onProbed(now time.Time, in Probed, out *Output) {
 	c, p := &s.health.checks[in.Check], s.health.policy.Checks[in.Check]
 	before := *c
 	switch s.health.recordProbeResult(now, in); {
-	case c.selected == before.selected, s.health.adopted && !before.passed: // no change, or an adopted copy's first result, which an earlier agent has reported
+	// Emit nothing if the decision is unchanged. Also emit nothing for the first probe after an agent restart, which only
+	// rediscovers the existing state.
+	case c.selected == before.selected, s.health.adopted && !before.passed:
 	case c.selected:
 		out.emit(Note{Kind: NoteSelected, Cause: s.restartCause, Instance: *s.inst, Port: p.Selects})
 	default:

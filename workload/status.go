@@ -11,19 +11,23 @@ type Status struct {
 	Starts     int       // how often the current generation has been started
 	Ready      bool
 	ReadySince time.Time // zero if not ready
-	Selected   []string  // the ports that the copy serves because it passes their checks; empty unless ready
-	Failed     bool      // this generation of the copy has failed, and cannot work without a change
-	SlowStart  bool      // the checks fail, but Policy.Patient gives the copy more time to start
-	Completed  uint64    // the last generation that ran to completion; 0: none
-	PortTaken  bool      // a dynamic port is held by something else
-	Failures   int       // consecutive failures of the check that has failed longest
-	Timeouts   int       // how many of the latest failures were timeouts
-	Doubt      string    // why traffic should avoid the copy, although it is ready or was when it was adopted
-	Crashes    Crashes
-	Lapse      Lapse  // how this generation's longest ready period under this agent ended; zero if none has
-	Why        string // why the copy does not run, or is not ready; empty if it is ready
-	WhyIsExit  bool   // Why describes how the program exited
-	OOM        OOM    // set if this generation's last run was OOM-killed; stays set during the next run
+	// Selected lists the role-specific ports whose traffic this copy gets, such as a database primary's port. A health check
+	// decides that for each port. It is empty unless the copy is ready.
+	Selected  []string
+	Failed    bool   // this generation of the copy has failed, and cannot work without a change
+	SlowStart bool   // the checks fail, but Policy.Patient gives the copy more time to start
+	Completed uint64 // the last generation that ran to completion; 0: none
+	PortTaken bool   // a dynamic port is held by something else
+	Failures  int    // consecutive failures of the check that has failed longest
+	Timeouts  int    // how many of the latest failures were timeouts
+	Doubt     string // why traffic should go to other copies, even if this one is not marked unhealthy yet
+	Crashes   Crashes
+	// Lapse describes the copy's longest period of readiness that ended in a failure. It is zero if there was none. It is
+	// reset by a new generation or an agent restart.
+	Lapse     Lapse
+	Why       string // why the copy does not run, or is not ready; empty if it is ready
+	WhyIsExit bool   // Why describes how the program exited
+	OOM       OOM    // set if this generation's last run was OOM-killed; stays set during the next run
 }
 
 // Lapse records that a ready copy exited by itself or failed its checks.
@@ -33,8 +37,8 @@ type Lapse struct {
 	WhyIsExit bool // Why describes how the program exited
 }
 
-// recordLossOfReadiness notes that a ready copy stopped being ready at now. It overwrites l only if the copy had been ready
-// for at least as long as l records.
+// recordLossOfReadiness records that a copy has stopped being ready. Only the longest period of readiness is kept, so a
+// shorter one is ignored.
 func (l *Lapse) recordLossOfReadiness(now, readySince time.Time, why reason) {
 	if after := now.Sub(readySince); !readySince.IsZero() && after >= l.After {
 		*l = Lapse{After: after, Why: why.text, WhyIsExit: why.isExit()}

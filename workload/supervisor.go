@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Retry delays. retryStop follows a failed stop. retryWaiting follows an expired lease, or a start that waits for a resource
-// (FailedWaiting). While a static port is in use (FailedTaken), the delay grows from retryWaiting to retryTaken. A restart
-// that is requested within fastWindow of an exit counts as immediate (Start.Fast).
+// Timing of retries and restarts. A failed stop is retried after stopRetryDelay. A start that waits for a port or a lease is
+// retried after startRetryDelay. If a static port stays in use, that delay grows up to maxPortRetryDelay. A restart
+// requested within fastRestartWindow of an exit skips the slow pre-start checks.
 const (
 	retryStop    = time.Second
 	retryWaiting = 250 * time.Millisecond
@@ -41,7 +41,7 @@ type Supervisor struct {
 	starts          int       // start number of the last instance
 	run             jobTimeoutTimer
 	backoff         backoff
-	retryAt         time.Time // neither a start nor another try of a stop happens before this time
+	retryAt         time.Time // earliest time to start the copy again, or to retry a failed stop
 	fastRestart     bool      // the next start follows an exit immediately
 	wasStable       bool      // this generation has stayed ready for Policy.Stable at least once
 	wasReady        bool      // the generation has been ready at least once
@@ -55,7 +55,7 @@ type Supervisor struct {
 	oom             OOM // the OOM kill, if any, of the last run that ended
 
 	completed  uint64 // the last generation that ran to completion
-	recalled   Memory // state saved by an earlier agent; restored only if its generation is still wanted
+	recalled   Memory // state from before the agent's restart; ignored if the copy was updated meanwhile
 	earlyExits []exitBeforeDesiredState
 
 	freeze            Freeze
@@ -77,7 +77,7 @@ type exitBeforeDesiredState struct {
 }
 
 type failureState struct {
-	state                State // the state to report while the copy does not run: backoff, failed or pending
+	state                State // the value of Status.State while the copy does not run: backoff, failed or pending
 	generationFailed     bool  // this generation of the copy has failed, and cannot work without a change
 	portTaken            bool
 	needsCleanStart      bool      // the copy keeps crashing beyond its limit, so the next start drops its scratch files
@@ -131,8 +131,8 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 func (s *Supervisor) onDesiredState(now time.Time, t *Target, out *Output) {
 	s.hasTarget, s.want = true, t
 
-	// Handle the exits that arrived before the desired state was known. They are replayed in order, so go back to the
-	// instance that exited first.
+	// Replay, in order, the exits that arrived before the desired state was known. The copy may have been restarted since,
+	// so first rewind s.inst to the process that exited first.
 	missed := s.earlyExits
 	if s.earlyExits = nil; len(missed) > 0 {
 		s.inst = missed[0].gone
@@ -165,10 +165,10 @@ const frozenReason = "it has ended, and restarts are frozen too: ganglion thaw"
 // Freeze says which automatic restarts of a copy the command "ganglion freeze" blocks. Requested restarts are never blocked.
 type Freeze struct {
 	Frozen bool // an unhealthy copy is not restarted
-	Hard   bool // an exited copy is not restarted either
+	Hard   bool // even a copy that has exited is not restarted
 }
 
-// SetFreeze sets the freeze for all following Steps.
+// SetFreeze sets which automatic restarts an operator has suspended. It takes effect from the next call of Step.
 func (s *Supervisor) SetFreeze(b Freeze) { s.freeze = b }
 
 // resetForGeneration clears the state of the previous generation, and begins the given one.
@@ -309,7 +309,8 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 
 	if !exit.Fenced {
 		s.lapse.recordLossOfReadiness(s.exitAt, wasReady, s.why)
-		s.failure.generationFailed = s.failure.generationFailed || slow // a copy that exits while it is allowed a slow start has failed after all
+		// Failing checks are tolerated while the copy is still starting up. If it exits in that state, count it as failed.
+		s.failure.generationFailed = s.failure.generationFailed || slow
 		s.countFailure(now, out)
 	}
 
@@ -364,7 +365,9 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	out.emit(Note{Kind: NoteStopped, Cause: s.stopCause, Instance: *s.inst, Exit: in.Exit, Why: s.stopWhy})
 	current := s.want != nil && s.inst.Spec.Generation == s.want.Generation
 	if !current {
-		s.generationBegan = now // a slow stop of the previous generation must not use up update.deadline
+		// Start the rollout's deadline (update.deadline) only now, so that a slow shutdown of the old process does not count
+		// against the new one.
+		s.generationBegan = now
 	}
 
 	unhealthy, overdue := current && s.stopCause == NoteUnhealthy, current && s.stopCause == NoteNeedsHuman
@@ -392,7 +395,7 @@ func (s *Supervisor) hasCompleted() bool {
 // hasCompletedOrGivenUp reports whether the copy gets no more automatic starts: it has completed, or the job has given up.
 func (s *Supervisor) hasCompletedOrGivenUp() bool { return s.hasCompleted() || s.gaveUp }
 
-// stepTowardsTarget takes one step towards the target.
+// stepTowardsTarget issues the next action, if any, that brings the copy closer to its desired state.
 func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
 	switch {
 	case s.inFlight != "" || !s.hasTarget:
@@ -452,12 +455,14 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	}
 }
 
-// mayStartSlowly reports whether the generation may take any time to pass its checks; see Policy.Patient.
+// mayStartSlowly reports whether failing health checks are tolerated for now. They are if the copy's policy allows unlimited
+// startup time, and the copy has not been ready yet.
 func (s *Supervisor) mayStartSlowly() bool {
 	return s.want != nil && s.want.Policy.Patient && !s.wasReady
 }
 
-// isFailingChecksInSlowStart reports whether the running instance fails its checks, but is given more time because of Policy.Patient.
+// isFailingChecksInSlowStart reports whether the copy is failing its health checks, but is left running because it is still
+// starting up.
 func (s *Supervisor) isFailingChecksInSlowStart() bool {
 	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.mayStartSlowly() {
 		return false
@@ -466,7 +471,8 @@ func (s *Supervisor) isFailingChecksInSlowStart() bool {
 	return bad
 }
 
-// onUnhealthy handles a failing check. A generation that was never stable counts as failed, unless it may start slowly.
+// onUnhealthy handles a failing health check. If this generation of the copy has never run stably, it is marked as failed. A
+// copy that is still allowed time to start up is exempt.
 func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Output) {
 	s.lapse.recordLossOfReadiness(now, s.readySince, reason{text: failing.why})
 	s.readySince, s.why = time.Time{}, reason{text: failing.why}
@@ -504,7 +510,8 @@ func (s *Supervisor) stop(now time.Time, why string, cause NoteKind, out *Output
 		return // a stop has just failed, and its retry is not due yet
 	}
 	rule := s.stopRule
-	if rule == (StopRule{}) { // use a default: the copy was adopted, and no Target has supplied its stop rule
+	// The copy was found running after an agent restart, and its stop signal and grace period are unknown. Use the defaults.
+	if rule == (StopRule{}) {
 		rule = StopRule{Signal: syscall.SIGTERM, Grace: 10 * time.Second}
 	}
 	s.inFlight, s.stopWhy, s.stopCause = StateStopping, why, cause

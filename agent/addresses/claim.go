@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
-// Claim puts an address on one of this host's interfaces for an owner, under the host's lease, and returns a description of
-// it. The address stays until Retain drops the owner or the lease ends.
+// Claim adds a floating IP address to one of this host's interfaces on behalf of a rule, and returns a description for
+// users. The host must hold the address's lease. The address stays until the lease ends or Keeper.Retain removes the claim.
 func (k *Keeper) Claim(o Owner, a netip.Prefix) (said string, err error) {
 	k.work.Lock()
 	defer k.work.Unlock()
@@ -30,7 +30,7 @@ func (k *Keeper) claim(o Owner, a netip.Prefix) (said string, err error) {
 	return Held{h.Address, h.Device, h.Token, true}.String(), nil
 }
 
-// dropPendingClaim drops an owner's pending claim of an address.
+// dropPendingClaim withdraws a request for an address that is still waiting for its lease.
 func (k *Keeper) dropPendingClaim(o Owner, addr netip.Addr) {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
@@ -40,8 +40,9 @@ func (k *Keeper) dropPendingClaim(o Owner, addr netip.Addr) {
 	}
 }
 
-// deviceFor returns the interface for an owner's address. A reflex rule may use only an interface that the host's
-// configuration allows. The ingress falls back to the interface that is in the address's network.
+// deviceFor returns the network interface to which a floating address should be added, according to the host's
+// configuration. An address that the configuration does not cover is an error, except for the ingress's address. That one
+// goes on the interface that is in the same subnet.
 func (k *Keeper) deviceFor(o Owner, a netip.Prefix) (string, error) {
 	device, err := k.cfg.Device(a.Addr())
 	if err != nil && o == ingressOwner {
@@ -50,7 +51,7 @@ func (k *Keeper) deviceFor(o Owner, a netip.Prefix) (string, error) {
 	return device, err
 }
 
-// checkClaimable returns an error if an owner cannot have an address on this host.
+// checkClaimable returns an error if the given rule, or the ingress, cannot add this floating address to this host.
 func (k *Keeper) checkClaimable(o Owner, a netip.Prefix) error {
 	device, err := k.deviceFor(o, a)
 	if err != nil {
@@ -132,8 +133,8 @@ func (k *Keeper) addOwner(h *heldAddress, o Owner, a netip.Prefix) error {
 	return nil
 }
 
-// refreshAddressLifetime sets the address's lifetime in the kernel to end just before its lease does, and announces the address if it is
-// new on the interface. The caller holds k.work.
+// refreshAddressLifetime sets the address's lifetime in the kernel to end just before its lease does, and announces the
+// address if it is new on the interface. The caller holds ioMu.
 func (k *Keeper) refreshAddressLifetime(h *heldAddress) error {
 	addr := h.Address.Addr()
 	there := h.on // fall back on the last known state if the kernel's addresses cannot be listed
@@ -250,8 +251,8 @@ func (k *Keeper) Fence() {
 	}
 }
 
-// Retain keeps only the rules for which the callback has returns true. It drops the claims of all other rules, including
-// pending ones, and removes the addresses that have no owner left. The callback must not block.
+// Retain drops the address claims of every rule for which the callback returns false, including claims that still wait for a
+// lease. An address that nothing claims any more is removed from the host. The callback must not block.
 func (k *Keeper) Retain(has func(Owner) bool) {
 	k.work.Lock()
 	defer k.work.Unlock()

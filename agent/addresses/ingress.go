@@ -20,7 +20,8 @@ const (
 	retryAfter = 5 * time.Second
 )
 
-// ingressOwner is the Owner of the ingress's address. No rule can have this name.
+// ingressOwner identifies the ingress as the user of a floating address. All other users are reflex rules, so the ingress
+// gets a placeholder rule name that no real rule can have.
 var ingressOwner = Owner{Rule: "the ingress", Target: reflexes.Host()}
 
 // ingressClaim is the state of this host's claim of the ingress address. It does not come from a reflex rule, so the limits
@@ -28,7 +29,7 @@ var ingressOwner = Owner{Rule: "the ingress", Target: reflexes.Host()}
 type ingressClaim struct {
 	address netip.Prefix // zero if no address is declared, or this host runs no ingress
 	ready   bool
-	since   time.Duration // when ready last changed, or the agent started
+	since   time.Duration // time of the last change in readiness, or else of the agent's start
 
 	notBefore time.Duration // earliest time at which this host may claim the address
 	obstacle  error         // why this host cannot hold the address
@@ -57,9 +58,9 @@ func (k *Keeper) IngressReady(ready bool) {
 	}
 }
 
-// IngressObstacle returns why this host cannot hold the ingress's address, or "". own is true if the reason is that the host
-// already has the address outside of ganglion. Any other reason is returned only while the host's ingress is ready. It does
-// not block.
+// IngressObstacle returns why this host cannot take the ingress's floating address, or "". The result alreadyAssigned means
+// that the address is configured on this host outside of ganglion. That conflict is always reported; other reasons only
+// while the local ingress is ready. The method does not block.
 func (k *Keeper) IngressObstacle() (why string, own bool) {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
@@ -71,7 +72,7 @@ func (k *Keeper) IngressObstacle() (why string, own bool) {
 }
 
 // reconcileIngress requests, takes or gives up the ingress address. It returns the time until the next call. The caller
-// holds k.work.
+// holds ioMu.
 func (k *Keeper) reconcileIngress() time.Duration {
 	_, now := k.cfg.Clock()
 	k.state.mu.Lock()

@@ -1,7 +1,8 @@
-// Package addresses manages the floating IP addresses that this host's reflexes and its ingress claim. The host has each
-// address only while it holds the address's lease. The kernel expires an address before the lease ends, so an agent that
-// hangs or dies cannot keep one too long. A claim is saved before it is made, so that a restarted agent continues or ends
-// it. The caller requests the leases.
+// Package addresses manages this host's floating IP addresses, which fail over between hosts. The ingress or a reflex rule
+// asks for an address; that request is called a claim. The host may use the address only while it holds a lease from the
+// leader. Package agent requests and renews those leases. The kernel removes an address shortly before its lease expires, so
+// a hung or dead agent cannot keep it too long. Claims are saved before they take effect, so that a restarted agent can
+// resume or undo them.
 package addresses
 
 import (
@@ -20,7 +21,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
-// pendingTTL is how long a pending claim stays valid. Rules repeat their claims every second.
+// pendingTTL is how long a request for an address stays valid. The requester refreshes it every second for as long as it
+// needs the address.
 const pendingTTL = 5 * time.Second
 
 // Kernel manages the addresses of interfaces. vip.Kernel implements it.
@@ -39,23 +41,25 @@ type Config struct {
 	// restart of the agent, but need not survive a reboot.
 	Load func() ([]byte, error)
 	Save func([]byte) error
-	// Damaged moves an unreadable record aside. If it is nil, the record is overwritten.
+	// Damaged is called if the data from Load cannot be decoded, so that the corrupt file can be set aside. Without this
+	// callback, the next Save overwrites the file.
 	Damaged func(error) error
 	// Clock returns the ID of this boot and the uptime.
 	Clock  func() (boot string, up time.Duration)
 	Kernel Kernel
 	// Device returns the interface on which this host may have an address.
 	Device func(netip.Addr) (string, error)
-	// Frozen reports whether an operator has frozen automatic actions in the whole mesh. It affects only the address of the
-	// ingress.
+	// Frozen reports whether an operator has paused automatic actions for the mesh. The ingress's address does not fail over
+	// during that time. Other addresses belong to reflex rules, which check for the pause themselves.
 	Frozen func() bool
-	// Leased notifies a waiting owner that the lease is valid, and Lost notifies an owner that its address is gone. They
-	// must not block or call the Keeper.
+	// Leased and Lost are callbacks that notify the rule that asked for an address. The first is called when the address's
+	// lease has been granted, the second when the address has been removed. Neither may block or call the Keeper.
 	Leased, Lost func(Owner)
 	Logger       *slog.Logger
 }
 
-// Owner is the rule and target that hold or want an address.
+// Owner identifies what uses or requests a floating address: a reflex rule, together with the host or copy for which the
+// rule fired.
 type Owner struct {
 	Rule   string          `json:"rule"`
 	Target reflexes.Target `json:"target"`
@@ -111,7 +115,8 @@ func trySignal(c chan struct{}) {
 	}
 }
 
-// Set takes the leases and the address of the ingress from the host's assignments. It does not block.
+// Set applies new assignments from the leader: which floating addresses are leased to this host, which address the ingress
+// uses, and whether the host is draining. It does not block.
 func (k *Keeper) Set(assignments topology.HostAssignments) {
 	_, now := k.cfg.Clock()
 	k.state.mu.Lock()
@@ -145,8 +150,8 @@ func (k *Keeper) Halt() {
 	trySignal(k.changed)
 }
 
-// Recheck makes the next Step put back the addresses that another program has removed, as network
-// managers do when they configure an interface. It does not block.
+// Recheck schedules a check that all held addresses are still on their interfaces. Missing ones are added again. Network
+// managers often remove them when they reconfigure an interface. It does not block.
 func (k *Keeper) Recheck() {
 	if k.Any() {
 		k.recheck.Store(true)
@@ -154,7 +159,8 @@ func (k *Keeper) Recheck() {
 	}
 }
 
-// Want records that a rule wants an address and lacks only its lease. It does not block.
+// Want requests the lease of a floating address for a reflex rule or the ingress. The request expires unless it is repeated.
+// It does not block.
 func (k *Keeper) Want(o Owner, a netip.Prefix) {
 	_, now := k.cfg.Clock()
 	k.state.mu.Lock()
@@ -176,8 +182,8 @@ func (k *Keeper) Want(o Owner, a netip.Prefix) {
 // leaseRequestTimeout is how long a requested lease may take before it is reported as missing.
 const leaseRequestTimeout = 3 * time.Second
 
-// May reports whether this host holds the lease of an address for long enough to use it. If not, asking reports whether the
-// lease was requested only recently, and why gives the likely reason. It does not block.
+// May reports whether this host holds the address's lease with enough time left to use it. If not, it also returns the
+// likely reason, and whether the request is so recent that an answer may still come. It does not block.
 func (k *Keeper) May(o Owner, addr netip.Addr) (leased, asking bool, why string) {
 	_, now := k.cfg.Clock()
 	k.state.mu.Lock()

@@ -32,8 +32,8 @@ type network struct {
 	log    *slog.Logger
 }
 
-// listAddrs returns the addresses of this host. It retries once, because a failed claim counts as a failed action of its
-// rule.
+// listAddrs returns the IP addresses of this host. It retries once, so that a transient kernel error does not fail the
+// takeover of an address.
 func (n *network) listAddrs() (all []vip.Present, err error) {
 	for range 2 {
 		if all, err = n.kernel.List(); err == nil {
@@ -43,9 +43,9 @@ func (n *network) listAddrs() (all []vip.Present, err error) {
 	return nil, fmt.Errorf("%w: %w", errList, err)
 }
 
-// checkAddressAssignable refuses an address that the host already has. It also refuses one that would become the primary address of its
-// network on an interface, because the kernel would remove later addresses together with it. claimed reports whether an
-// address is one of ganglion's claims.
+// checkAddressAssignable returns an error if a floating address cannot safely be added to an interface. The host must not
+// have the address already. An IPv4 address also must not become the primary address of its subnet, because removing a
+// primary address removes the secondary ones too. The isFloating callback identifies the addresses that ganglion has added.
 func (n *network) checkAddressAssignable(device string, a netip.Prefix, claimed func(netip.Addr) bool) error {
 	all, err := n.listAddrs()
 	if err != nil {
@@ -64,8 +64,8 @@ func (n *network) checkAddressAssignable(device string, a netip.Prefix, claimed 
 	return nil
 }
 
-// findDevice returns an interface that has an unclaimed address whose network overlaps a. It prefers one with exactly the
-// same network.
+// findDevice picks the interface for a floating address: one that has a regular, non-floating address in an overlapping
+// subnet. It prefers an exact match of the subnet.
 func (n *network) findDevice(a netip.Prefix, claimed func(netip.Addr) bool) (device string, err error) {
 	all, err := n.listAddrs()
 	if err != nil {
@@ -92,9 +92,9 @@ func (n *network) isAbsent(h *heldAddress) bool {
 	return err == nil && !slices.ContainsFunc(all, func(p vip.Present) bool { return p.Address.Addr() == h.Address.Addr() })
 }
 
-// addAddressWithLifetime adds an address to its interface, with a lifetime that ends before the lease expiry until. It reports
-// whether enough of the lease was left. A stall between reading the clock and the system call makes the lifetime too long,
-// so after a stall it sets the lifetime again.
+// addAddressWithLifetime adds an address to its interface, with a kernel lifetime that ends before leaseExpiry. It returns
+// false if too little of the lease is left. The lifetime counts from the system call, so a stall before that call would let
+// the address outlive the lease. After a stall, the lifetime is therefore set again.
 func (n *network) addAddressWithLifetime(h *heldAddress, until time.Duration) (bool, error) {
 	for range 3 {
 		_, now := n.clock()

@@ -13,8 +13,8 @@ type savedState struct {
 	Ended map[netip.Addr]uint64 `json:"ended,omitempty"`
 }
 
-// load restores the saved state of an earlier run. After a reboot it restores only the tokens of the leases that were given
-// back.
+// load restores the state that an earlier agent saved. Held addresses are restored only within the same boot, since a reboot
+// clears the interfaces. The list of released leases is always restored, because this host must never use them again.
 func (s *state) load(read func() ([]byte, error), damaged func(error) error) error {
 	var r savedState
 	data, err := read()
@@ -43,7 +43,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 	return nil
 }
 
-// save writes the held addresses and the returned lease tokens to disk. The caller holds Keeper.work.
+// save writes to disk which addresses this host holds and which leases it has released. The caller holds the Keeper's ioMu.
 func (s *state) save() error {
 	s.mu.Lock()
 	r := savedState{Ended: map[netip.Addr]uint64{}}
@@ -51,7 +51,9 @@ func (s *state) save() error {
 		r.Held = append(r.Held, h)
 	}
 	for a, token := range s.returnedTokens {
-		if l, ok := s.leases[a]; ok && l.Token <= token { // save a returned token only while its lease is assigned; tokens are never granted twice
+		// A released lease needs remembering only while the assignments still list it. After that it cannot return, because
+		// every new lease has a higher token.
+		if l, ok := s.leases[a]; ok && l.Token <= token {
 			r.Ended[a] = token
 		}
 	}

@@ -27,11 +27,11 @@ type state struct {
 	ingress        ingressClaim
 }
 
-// pendingClaim is a rule's request for an address whose lease is missing.
+// pendingClaim is a request for a floating address that is waiting for the leader to grant the lease.
 type pendingClaim struct {
 	address netip.Prefix
-	since   time.Duration // when the rule first requested the address
-	at      time.Duration // when the rule last repeated its request
+	since   time.Duration // when the address was first requested
+	at      time.Duration // when the address was last requested; the claim expires pendingTTL later
 	checked bool          // checkPendingClaims has tested whether this host can have the address
 	blocked string        // why this host cannot have the address; empty if it can
 }
@@ -61,7 +61,8 @@ func (s *state) usableLease(addr netip.Addr) (topology.HeldLease, bool) {
 	return l, ok && boot != "" && l.Boot == boot && l.Token > s.returnedTokens[addr]
 }
 
-// isWanted reports whether an owner wants the address and this host can have it. The caller holds s.mu.
+// isWanted reports whether there is an unexpired request for the address that this host is able to fulfil. The caller holds
+// s.mu.
 func (s *state) isWanted(addr netip.Addr, now time.Duration) bool {
 	for _, w := range s.pending[addr] {
 		if w.checked && w.blocked == "" && now-w.at < pendingTTL && !s.away {

@@ -17,8 +17,8 @@ const (
 	lingerPoll       = 20 * time.Millisecond
 )
 
-// Step releases, restores and announces addresses as needed. It returns the time until it must be called again; Bell may
-// signal earlier.
+// Step releases, restores and announces addresses as needed. Call it again after the returned delay, or as soon as the
+// channel from Keeper.Bell signals.
 func (k *Keeper) Step() time.Duration {
 	k.work.Lock()
 	defer k.work.Unlock()
@@ -96,8 +96,8 @@ func (k *Keeper) reconcileAddress(h *heldAddress) bool {
 	return false
 }
 
-// restore adds an address again after another program has removed it, for the rest of its lease. It returns false if that
-// fails. It does nothing until the interface has its regular address again, which must stay the primary one.
+// restore puts back a floating address that another program has removed, and returns false on failure. It does nothing while
+// the interface lacks its regular address, because the floating address must not become the primary one.
 func (k *Keeper) restore(h *heldAddress) bool {
 	if h.off != 0 || k.network.checkAddressAssignable(h.Device, h.Address, k.state.has) != nil {
 		return true
@@ -126,7 +126,8 @@ func (k *Keeper) shouldWaitForOpenRequests(h *heldAddress, away, halted bool, no
 	return h.on && now-h.leaving < longest && k.cfg.Kernel.Busy(h.Address.Addr())
 }
 
-// addCheckedPendingClaim is like Want, for an address that has already been checked to be claimable on this host.
+// addCheckedPendingClaim requests the lease of an address that is already known to be usable on this host, so the request
+// skips checkPendingClaims.
 func (k *Keeper) addCheckedPendingClaim(o Owner, a netip.Prefix) {
 	k.Want(o, a)
 	k.state.mu.Lock()
@@ -137,8 +138,8 @@ func (k *Keeper) addCheckedPendingClaim(o Owner, a netip.Prefix) {
 	}
 }
 
-// checkPendingClaims tests whether this host can have the pending addresses, and drops expired requests. It returns the time until
-// the next check.
+// checkPendingClaims tests whether each requested address could be added to an interface of this host, and drops expired
+// requests. It returns the time until the next check.
 func (k *Keeper) checkPendingClaims() time.Duration {
 	_, now := k.cfg.Clock()
 	wake := LongestStep

@@ -25,14 +25,14 @@ type Sighting struct {
 	Covered    bool            // another live host has already sent the alert
 }
 
-// Watch is a Tracker for the alert that the mesh has no leader, which no leader can send. The surviving Raft servers take
-// turns, and the first whose message is delivered also sends the resolution.
+// Watch tracks the alert that the mesh has no leader. All other alerts are sent by the leader. For this one, the surviving
+// Raft servers try in turn. The first to deliver it also sends the "resolved" message later.
 type Watch struct {
 	Tracker
-	rank int // this host's place in the order of senders when it last saw no leader
+	rank int // how many Raft servers were ahead of this one in line to send the last alert
 }
 
-// Step is like Tracker.Step, for the no-leader alert that this host keeps in list.
+// Step updates this host's no-leader alert after one check of the leader's status. See Tracker.Step.
 func (w *Watch) Step(now time.Time, after time.Duration, s Sighting, list []topology.Alert) []topology.Alert {
 	var seen health.Alarms
 	if s.Leaderless != nil && !s.Covered {

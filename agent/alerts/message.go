@@ -22,7 +22,7 @@ const (
 	textBytes   = 1850
 )
 
-// The states of a message, and of a trouble in it.
+// The states that a webhook message, or a single alert in it, can report.
 const (
 	stateCritical = "critical"
 	stateWarning  = "warning"

@@ -1,9 +1,9 @@
-// Package alerts decides which troubles a webhook gets and when, and writes the messages.
+// Package alerts decides when to notify a webhook of problems in the mesh, and formats the messages.
 //
-// A sender checks the mesh periodically. It stores the alerts that Tracker.Step returns, then posts those that are due, then
-// stores the result of Delivered. Everything is stored except how long each trouble has lasted, so no message is lost when
-// another host takes over as sender. A message is sent twice only if the old sender stopped between posting it and storing
-// the result.
+// The sending host, usually the leader, checks the mesh periodically. Each problem that a check finds is an alarm; one that
+// lasts long enough becomes an alert. The host stores the alerts from Tracker.Step, posts those that are due, and then
+// stores the result of Delivered. Because alerts are stored first, none is lost when another host takes over; only the
+// debounce timers restart. A message is duplicated only if the old host stopped between posting it and storing the result.
 package alerts
 
 import (
@@ -19,70 +19,72 @@ import (
 )
 
 const (
-	// plannedHold is the minimum time that a trouble must last before it is sent, if a reboot or an upgrade may have caused
-	// it.
+	// plannedHold is how long a problem must last to raise an alert, if a planned reboot or upgrade may have caused it.
 	plannedHold = 10 * time.Minute
-	// maxGap bounds the pause after a message, during which further troubles are collected for the next one.
+	// maxGap bounds the pause after a message, during which further alerts are collected for the next one.
 	maxGap = 30 * time.Second
 	// Bounds of the doubling delay after a failed post.
 	firstRetry = 2 * time.Second
 	maxRetry   = time.Minute
 
-	// moreKey names the one alert that stands for all troubles beyond topology.MaxAlerts.
+	// moreKey names the one alert that stands for all problems beyond topology.MaxAlerts.
 	moreKey = "more"
 )
 
-// Every returns the interval between checks of the mesh. The argument is how long a trouble must last before it is sent.
+// Every returns how often to check the mesh's health, given how long a problem must last to raise an alert.
 func Every(after time.Duration) time.Duration {
 	return min(max(after/6, time.Second), 10*time.Second).Truncate(time.Second)
 }
 
-// Tracker debounces the troubles for one webhook, and paces its messages. The zero value is ready.
+// Tracker turns lasting problems into alerts for one webhook, and limits the rate of its messages. The zero value is ready
+// to use.
 type Tracker struct {
 	lastCheck time.Time
-	histories map[string]*troubleHistory // recent history of each trouble, by the trouble's key
-	pending   map[string]time.Time       // when each trouble in Alarms.Pending became pending, by key
+	histories map[string]*troubleHistory // recent history of each problem, by key
+	pending   map[string]time.Time       // since when each problem has been neither confirmed nor ruled out, by key
 
 	nextPost      time.Time     // nothing is posted before this time
 	retry         time.Duration // the last pause after a failure; 0 after a success
 	lastHeartbeat time.Time     // when the heartbeat URL was last called
 }
 
-// troubleCondition is what one check of the mesh found about a trouble: present, absent or undecided.
+// troubleCondition is the outcome of one health check for one problem: present, absent, or not yet known.
 type troubleCondition int
 
 const (
-	pending troubleCondition = iota // undecided: the trouble is neither present nor known to be gone
+	pending troubleCondition = iota // the problem is neither confirmed nor ruled out
 	critical
 	well
 )
 
-// troubleHistory is the recent history of one trouble.
+// troubleHistory is the recent history of one problem.
 type troubleHistory struct {
 	last  troubleCondition
 	since time.Time
-	// held is the time for which the trouble was present, minus the time for which it was absent. It keeps growing in a
-	// crash loop despite moments of readiness, but falls back to zero after a short fault.
+	// activeTime decides when to raise the alert. It counts up while the problem is present, and down to zero while it is
+	// absent. So a crash loop reaches the threshold despite brief recoveries, but a single short fault does not.
 	held  time.Duration
-	quiet time.Duration // for how long the trouble has been absent without a break
-	// notBefore is the earliest time to raise an alert. It delays the alert for a trouble that remains after its cause has
-	// gone.
+	quiet time.Duration // for how long the problem has been absent without a break
+	// notBefore is the earliest time to raise an alert. It gives a secondary problem time to clear once its root cause is
+	// fixed. For example, apps need a moment to become ready after their host returns.
 	notBefore time.Time
 
-	proved            bool     // the last check found the trouble gone, and not merely undecided
+	proved            bool     // the last check confirmed that the problem is gone
 	witnesses         []string // hosts whose reports showed the last alarm
-	endsWithWitnesses bool     // losing the reporting hosts ends the trouble; see health.Alarm.EndsWithWitnesses
-	inherited         bool     // a previous sender raised the alert, so the hosts that reported the trouble are unknown
+	endsWithWitnesses bool     // treat the problem as resolved if the hosts that reported it are lost
+	// The alert was loaded from stored state, as after a change of leader. That state does not say which hosts reported the
+	// problem.
+	inherited bool
 }
 
-// Step returns the updated alerts after one check of the mesh. The parameter after is how long a trouble must last to become
-// an alert. The alert is resolved once the trouble has been gone for half that time. Step does not change list.
+// Step returns the updated alerts after one check of the mesh. A problem raises an alert once it has lasted for alertDelay.
+// The alert is resolved once the problem has been gone for half that time. The given slice is not modified.
 func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, list []topology.Alert) []topology.Alert {
 	list = slices.Clone(list)
 	alarms := withOverflowAlarm(seen.List, list)
 	t.updateTroubleHistories(now, alarms, seen, list)
 
-	// Resolve the alerts whose troubles have been gone for long enough.
+	// Resolve the alerts whose problems have been gone for long enough.
 	for i, a := range list {
 		if tr := t.histories[a.Key]; a.Until == 0 && tr.last == well && tr.quiet >= after/2 {
 			list[i].Until = max(now.Add(-tr.quiet).Unix(), a.Since, 1)
@@ -90,13 +92,13 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 		}
 	}
 
-	ripe := map[string]bool{} // by key: the trouble has lasted long enough to be sent
+	ripe := map[string]bool{} // keys of the problems that have lasted long enough to raise an alert
 	for _, alarm := range alarms {
 		tr, hold := t.histories[alarm.Key], after
 		if alarm.Planned {
 			hold = max(after, plannedHold)
 		}
-		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // also count the time for which this sender saw the trouble as pending
+		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // the problem is now confirmed, so also count the time that it was unconfirmed
 			tr.held += min(now.Sub(first), now.Sub(alarm.Since))
 		}
 		if _, wasEffect := t.pending[alarm.Key]; wasEffect {
@@ -125,11 +127,11 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 	return list
 }
 
-// alarmsToRaise returns the alarms that should have an alert now. A cause and its effects begin some seconds apart, but
-// belong in one message. A cause is therefore raised as soon as one of its effects is due. A cause that is only a warning is
-// not raised any earlier.
+// alarmsToRaise selects the problems that should have an alert now. A root cause and its effects begin seconds apart, but
+// belong in one message. So a root cause is raised early if one of its effects is due. A root cause that is only a warning
+// waits for that moment, even if it is due itself.
 func alarmsToRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
-	ripeEffect := map[string]bool{} // by the key of a cause, whether any of its effects is due to be sent
+	ripeEffect := map[string]bool{} // maps each root cause to whether a problem that it caused is due for an alert
 	for _, a := range alarms {
 		ripeEffect[a.Under] = ripeEffect[a.Under] || ripe[a.Key]
 	}
@@ -139,8 +141,8 @@ func alarmsToRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
 	})
 }
 
-// updateTroubleHistories updates the history of each trouble. It counts the time since the last check as present or absent, according to
-// what that check found, and then records the new conditions.
+// updateTroubleHistories advances the timers of each problem, assuming that its state has not changed since the previous
+// check. It then records what the current check found.
 func (t *Tracker) updateTroubleHistories(now time.Time, alarms []health.Alarm, seen health.Alarms, list []topology.Alert) {
 	tracks, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
 	for key, tr := range t.histories {
@@ -156,13 +158,13 @@ func (t *Tracker) updateTroubleHistories(now time.Time, alarms []health.Alarm, s
 	}
 
 	for _, a := range list {
-		if a.Until == 0 && tracks[a.Key] == nil { // raised by an earlier sender
+		if a.Until == 0 && tracks[a.Key] == nil { // an open alert from before a restart or a change of leader
 			tracks[a.Key] = &troubleHistory{since: now, inherited: true}
 		}
 	}
 
 	for key, tr := range tracks {
-		// An open alert stays open until there is evidence that the trouble is gone. A trouble without an alert needs no
+		// An open alert stays open until there is evidence that the problem is gone. A problem without an alert needs no
 		// such evidence: it counts as gone when it is no longer seen.
 		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.hasUnavailableReporter(key, seen))
 		if tr.last, tr.proved = well, true; seen.Pending[key] || unknown {
@@ -181,7 +183,8 @@ func (t *Tracker) updateTroubleHistories(now time.Time, alarms []health.Alarm, s
 	t.histories, t.lastCheck = tracks, now
 }
 
-// hasUnavailableReporter reports whether a host whose reports would show the trouble is currently silent or starting.
+// hasUnavailableReporter reports whether a host that reported the problem is now silent or restarting. If so, the lack of
+// new reports does not prove that the problem is gone.
 func (tr *troubleHistory) hasUnavailableReporter(key string, seen health.Alarms) bool {
 	if tr.inherited {
 		return len(seen.Starting) > 0 && health.HasWitnesses(key)
@@ -208,7 +211,8 @@ func freeSlots(list []topology.Alert) int {
 	return topology.MaxAlerts - len(list) - 1
 }
 
-// withOverflowAlarm adds one summary alarm if some troubles do not fit into list.
+// withOverflowAlarm appends a summary entry, saying that there are more problems, if one alert for each problem would exceed
+// topology.MaxAlerts.
 func withOverflowAlarm(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
 	over := -freeSlots(list)
 	for _, alarm := range alarms {
@@ -225,8 +229,9 @@ func withOverflowAlarm(alarms []health.Alarm, list []topology.Alert) []health.Al
 	}}})
 }
 
-// raiseAlert adds an open alert for an alarm to list, unless it has one. A resolved alert that is still waiting to be
-// delivered is replaced, because the webhook may already have received its resolution.
+// raiseAlert opens an alert for a detected problem, unless one is already open or the list is full. If the problem recurs
+// while its resolved alert is still queued, a new alert replaces that one and is sent afresh. The webhook may have received
+// the "resolved" message even though the post appeared to fail.
 func raiseAlert(list []topology.Alert, alarm health.Alarm, since time.Time) []topology.Alert {
 	i := indexOf(list, alarm.Key)
 	if i >= 0 && list[i].Until == 0 || i < 0 && freeSlots(list) <= 0 && alarm.Key != moreKey {
@@ -273,8 +278,8 @@ func (t *Tracker) Beats(now time.Time, every time.Duration, list []topology.Aler
 	return true
 }
 
-// Delivered returns list after the webhook has accepted a message with the alerts in sent. These are marked as sent, and the
-// resolved ones among them are dropped.
+// Delivered updates the alerts after a successful post to the webhook. It marks the posted alerts as sent, removes those
+// that were posted as resolved, and returns the new list.
 func Delivered(list, sent []topology.Alert) (rest []topology.Alert) {
 	for _, a := range list {
 		taken := slices.Contains(sent, a)

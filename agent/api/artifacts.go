@@ -131,7 +131,9 @@ func (c *Client) sendRaw(ctx context.Context, method, path string, query url.Val
 
 	resp, err := c.http.Do(req)
 	if err != nil {
-		err = c.transportError(http.MethodGet, path, err) // reported like a failed GET, because an interrupted transfer changes nothing
+		// Classify the error as that of a read-only request, whatever the method. An interrupted transfer changes nothing,
+		// so the error must not say that the outcome is unknown.
+		err = c.transportError(http.MethodGet, path, err)
 		var known *Error
 		if !errors.As(err, &known) && ctx.Err() != nil {
 			err = ctx.Err()

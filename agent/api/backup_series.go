@@ -12,24 +12,26 @@ import (
 // BackupSkew is how far the clock of a host may be ahead. A backup dated further in the future counts as misdated.
 const BackupSkew = 5 * time.Minute
 
-// BackupDoubt describes the alternatives to a chosen backup, if a copy's backups belong to several series or forks. A
-// series holds the backups of a copy's data since that data last started empty. Backups made by earlier releases form a
-// series of their own.
+// BackupDoubt explains why the backup chosen for a restore may be the wrong one. A copy's backups do not always form a
+// single history. A new history, called a series, begins whenever the copy starts with empty data. A series forks when an
+// older backup is restored and the copy writes again. Backups from releases that recorded no history count as one more
+// series.
 type BackupDoubt struct {
-	Others []Backup `json:"others,omitempty"` // the last backup of each series or fork that is not chosen, oldest first
-	// Forks has the ids of the backups in Others that belong to the chosen series, but to another fork of it.
+	Others []Backup `json:"others,omitempty"` // newest backup of each alternative data history, oldest first
+	// Forks lists the ids of the alternative backups that share an ancestor with the chosen backup, but have diverged from
+	// it.
 	Forks []string `json:"forks,omitempty"`
-	// MayBeEmpty warns that the chosen backup may hold no data, because a copy is backed up right after its first start. It
-	// is set if that backup is the only one of its series, and an older series exists.
+	// MayBeEmpty warns that the chosen backup may contain no real data. The copy started over with an empty volume, and this
+	// is its first backup since, normally taken right after the start. Backups of the copy's previous data also exist.
 	MayBeEmpty bool `json:"may_be_empty,omitempty"`
 }
 
-// ChooseSeries chooses which of a copy's backups to restore. list has the backups, oldest first. The chosen backup is the
-// last element of the result, after the backups from which it descends.
+// ChooseSeries picks the backup to restore from a copy's backups, which must be sorted oldest first. It returns the earlier
+// backups of the same data history, with the picked backup as the last element.
 //
-// The candidates are the last backups of all series and forks. If the time at is set, later backups are ignored. If it is
-// zero, candidates that match present, the lineage of the copy's current data, are preferred. Among equally good candidates,
-// the newest wins.
+// The candidates are the newest backups of each data history. For a point-in-time restore, pass a nonzero time; later
+// backups are then ignored. Otherwise, a backup that shares its history with the copy's current data is preferred. Ties go
+// to the newest backup.
 func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen []Backup, doubt BackupDoubt) {
 	list = slices.DeleteFunc(slices.Clone(list), func(b Backup) bool {
 		return !at.IsZero() && b.Taken.Truncate(time.Second).After(at) // compare whole seconds, as listings of backups show them to the user
@@ -61,7 +63,8 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 			doubt.Forks = append(doubt.Forks, b.ID)
 			continue
 		}
-		// An older backup without a lineage raises no doubt: it is usually of the same data, made by an earlier release.
+		// Warn if the chosen backup is the first of a new, possibly empty volume, while backups of older data exist. Backups
+		// without a recorded history do not count: they come from an earlier release, and usually hold the same data.
 		if at.IsZero() && len(chosen) == 1 && best.Lineage.Young() && origin != 0 && !b.Foreign && b.Taken.Before(best.Taken) {
 			doubt.MayBeEmpty = true
 		}
@@ -69,8 +72,9 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 	return chosen, doubt
 }
 
-// restoreCandidates returns the last backup of each fork, in the order of list. This mesh's last backup stays a candidate
-// even if another mesh's backup descends from it, as after a recovery drill.
+// restoreCandidates returns the newest backup of each branch of a copy's data history, in input order. This mesh's own
+// newest backups always qualify. That matters after a recovery drill, in which a second mesh restores the data and adds
+// newer backups.
 func restoreCandidates(list []Backup, horizon time.Time) []Backup {
 	own := slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Foreign })
 	last := slices.Concat(LastOfEachFork(own, horizon), LastOfEachFork(list, horizon))
@@ -94,9 +98,9 @@ func restoreRank(b Backup, present topology.Lineage, horizon time.Time) (rank []
 	return rank
 }
 
-// LastOfEachFork returns those backups of a copy from which no other backup descends. It keeps the order of list, which
-// has the oldest first. Among backups with the same lineage, or with none, it takes the last one that is not dated after
-// horizon.
+// LastOfEachFork returns the newest backup of each branch of a copy's data history, like the branch heads in git. Input and
+// output are sorted oldest first. If the history cannot order some backups, the latest one wins. Timestamps beyond the given
+// horizon are taken for clock errors, and lose such a tie.
 func LastOfEachFork(list []Backup, horizon time.Time) (last []Backup) {
 	lineages := make([]topology.Lineage, len(list))
 	for i, b := range list {
@@ -118,7 +122,7 @@ func LastOfEachFork(list []Backup, horizon time.Time) (last []Backup) {
 	return last
 }
 
-// LeadingUpTo returns the backups in list from which last descends, followed by last.
+// LeadingUpTo returns the history of the given backup: the earlier backups of the same data, and then the backup itself.
 func LeadingUpTo(list []Backup, last Backup) (line []Backup) {
 	for _, b := range list {
 		if b != last && !b.Taken.After(last.Taken) && (b.Lineage == last.Lineage || last.Lineage.Includes(b.Lineage)) {
@@ -134,7 +138,7 @@ func SeriesOf(list []Backup, l topology.Lineage) []Backup {
 	return slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Lineage.Origin() != l.Origin() })
 }
 
-// Warnings returns one warning for each series or fork of backups that was not chosen.
+// Warnings returns one warning for each alternative to the chosen backup, with a hint on how to restore that one instead.
 func (d BackupDoubt) Warnings() (out []string) {
 	for _, b := range d.Others {
 		what := "of other data under the same name"

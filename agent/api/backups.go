@@ -41,7 +41,8 @@ type Backup struct {
 
 	// Foreign is set if another mesh made the backup, and this mesh was not recovered from that one.
 	Foreign bool `json:"foreign,omitempty"`
-	// Expired is set if the next check of the target will remove the backup.
+	// Expired is set if the retention policy no longer covers the backup. The next maintenance run on the target will delete
+	// it.
 	Expired bool `json:"expired,omitempty"`
 }
 
@@ -66,10 +67,10 @@ type BackupChore struct {
 	Failures  int                `json:"failures"`            // failed runs since the last success or the last change of the target
 	Why       string             `json:"why,omitempty"`       // why the last attempt failed
 	Late      bool               `json:"late,omitempty"`      // its scheduled time passed hours ago without a success
-	LateSince time.Time          `json:"late_since,omitzero"` // approximate time at which the chore began to fail or became late
+	LateSince time.Time          `json:"late_since,omitzero"` // roughly when this maintenance task began to fail or became overdue
 }
 
-// Trouble reports whether the chore has failed or is late.
+// Trouble reports whether the backup maintenance task has failed or is overdue.
 func (c BackupChore) Trouble() bool { return c.Why != "" || c.Late }
 
 // CheckRequest is the body of POST /v1/backup-targets/{name}/check.
@@ -80,7 +81,7 @@ type CheckRequest struct {
 // CheckReport is the answer of GET /v1/backup-targets/{name}/check: the result of the current leader's last check of the
 // target. It is zero if that leader has run no check.
 type CheckReport struct {
-	Parts   int      `json:"parts,omitempty"`   // the check read the fraction 1/Parts of the repository's data
+	Parts   int      `json:"parts,omitempty"`   // how much data was verified: 10 means a tenth of the repository
 	Copies  int      `json:"copies,omitempty"`  // the number of copies whose last backup the check found
 	Removed []Backup `json:"removed,omitempty"` // the backups that the check removed, oldest first
 }

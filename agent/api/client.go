@@ -70,7 +70,8 @@ func (c *Client) GetWithHeader(ctx context.Context, path string, query url.Value
 	return c.do(ctx, http.MethodGet, path, query, "", nil, out)
 }
 
-// Post sends in to path and reads the answer into out; both may be nil.
+// Post sends a POST request with a JSON body, and decodes the JSON response into the last argument. Pass nil to send no body
+// or to discard the response.
 func (c *Client) Post(ctx context.Context, path string, query url.Values, in, out any) error {
 	_, err := c.do(ctx, http.MethodPost, path, query, "", in, out)
 	return err

@@ -26,12 +26,15 @@ type CopyReport struct {
 	Since      *time.Time         `json:"since,omitempty"`
 	Addr       netip.Addr         `json:"addr,omitzero"` // the copy's IP address, if it has a network of its own
 
-	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // longest time for which the copy was ready before it exited or failed a check
+	// LapsedMS is the length of the longest period of readiness that ended in an exit or a failed health check.
+	LapsedMS  int64  `json:"lapsed_ms,omitempty"`
 	LapsedWhy string `json:"lapsed_why,omitempty"`
 
 	SlowStart bool `json:"slow_start,omitempty"` // the copy keeps running although its first checks fail
 
-	Crashes int `json:"crashes,omitempty"` // recent exits and restarts after failed checks; set only if there were several
+	// Crashes counts how often the copy has recently died, either by exiting or by being restarted as unhealthy. It is set
+	// only for repeated crashes.
+	Crashes int `json:"crashes,omitempty"`
 
 	Loading    bool `json:"loading,omitempty"` // the restored copy has not yet loaded the dump from its backup
 	LoadFailed bool `json:"load_failed,omitempty"`
@@ -68,9 +71,8 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 	return c
 }
 
-// Obs is the inverse of NewCopyReport. It adds age, the time since the report arrived,
-// to the durations that keep growing. UnreadyFor stays zero: the leader derives it from
-// UnreadyMS and its own count.
+// Obs converts the report back to a topology.CopyObs. The argument is the time since the report arrived, and is added to the
+// copy's age and ready time. UnreadyFor is left zero, because the leader tracks that separately.
 func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 	o := topology.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,

@@ -13,10 +13,10 @@ type CpStart struct {
 	// Path is VOLUME or VOLUME/PATH, or the absolute path at which the copy sees a file of a volume.
 	Path string `json:"path"`
 	Into bool   `json:"into,omitempty"` // the client sends the files
-	// Fill names a volume to create from the files, which keep their owners. The volume is created atomically, and only if
-	// it does not exist yet. Fill needs Into, and replaces Path.
+	// Fill names a new volume to create from the uploaded files, preserving their ownership. The volume is created
+	// atomically, and must not exist yet. This field is valid only for uploads, and is used instead of the Path field.
 	Fill string `json:"fill,omitempty"`
-	// Owners keeps the numeric owners of the files when they are copied into Path. The copy must run from a container image.
+	// Owners, if true, preserves the uid and gid of uploaded files. It works only for apps that run from a container image.
 	Owners bool `json:"owners,omitempty"`
 }
 
@@ -28,8 +28,8 @@ type CpEnd struct {
 	Owners  bool   `json:"owners,omitempty"`  // confirms that CpStart.Owners was honoured; earlier releases ignore that option
 }
 
-// Cp is like Exec, but copies files into or out of copy n, or the app's only copy if n is "". The first frame of in is a
-// CpStart.
+// Cp transfers files to or from copy number n of an app. An empty n selects the app's only copy. The streams work as in
+// Exec, except that the input must begin with a CpStart frame.
 func (c *Client) Cp(ctx context.Context, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
 	return c.exchangeFrames(ctx, "/v1/cp/", app, n, in)
 }

@@ -5,7 +5,7 @@ import "time"
 // Bounds of GET /v1/debug/{host}.
 const (
 	MaxDebugCPU    = 30 * time.Second // longest CPU profile that the parameter cpu may request
-	MaxDebugEvents = 1000             // most events that the parameter events may request
+	MaxDebugEvents = 1000             // upper limit of the "events" query parameter
 )
 
 // DebugHost is an element of GET /v1/debug. That route lists the hosts most useful for a bug report first: the answering

@@ -40,11 +40,11 @@ var httpStatusOf = map[Code]int{
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
-	// Missing is the kind of object, "app" or "host", that a change names but that does not exist. It is set only if Message
-	// does not already say how to list the existing ones.
+	// Missing is "app" or "host" if the request named one that does not exist. Clients use it to add a hint on how to list
+	// them. It is empty if Message already has such a hint.
 	Missing string `json:"missing,omitempty"`
-	// Parted lists the volumes whose existing files the app would no longer see after the change. It is set if the change
-	// was rejected only because the request does not allow this with part_volumes.
+	// Parted is set if a change was rejected because it would cut an app off from existing files. It lists the affected
+	// volumes. To apply the change anyway, repeat the request with part_volumes.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
 	// Quorum is set with CodeNoLeader if too many voters are lost for an election.
 	Quorum *Quorum `json:"quorum,omitempty"`

@@ -14,8 +14,8 @@ type Images struct {
 	Architectures []string `json:"architectures"` // CPU architectures of the hosts that can run images
 	Hosts         int      `json:"hosts"`         // the number of hosts in the mesh
 	Images        []Image  `json:"images"`        // pushed images sorted by name, then the images of apps sorted by app
-	// For maps an image name to the only apps in which that name resolves to the image. It has an entry for each image that
-	// was pushed by an operator whose rights are limited to some apps.
+	// For restricts image names to certain apps: it maps each restricted name to the apps that may use it. A name is
+	// restricted if the operator who pushed the image has rights to only some apps.
 	For map[string][]string `json:"for,omitempty"`
 }
 
@@ -59,7 +59,7 @@ type ImageName struct {
 
 // ImageContent is the answer of GET /v1/images/{digest}.
 type ImageContent struct {
-	Image json.RawMessage `json:"image"` // the content of the image's package
+	Image json.RawMessage `json:"image"` // the stored description of the image: its settings and its layers
 }
 
 // ImageCheck is the body of POST /v1/images/{digest}/check.

@@ -4,8 +4,9 @@ import "net/netip"
 
 // IngressReport is the state of the ingress on one host.
 type IngressReport struct {
-	Ready bool `json:"ready"` // it accepts connections
-	// Why is the reason why the ingress is not ready. If it is ready, Why is the reason why its process cannot be replaced.
+	Ready bool `json:"ready"` // the ingress accepts connections
+	// Why describes the ingress's current problem, if any. A ready ingress can have one too, such as a failure to replace
+	// its process.
 	Why string `json:"why,omitempty"`
 	// Public is an address of the host that the internet may reach, if it has one.
 	Public netip.Addr `json:"public,omitzero"`

@@ -61,7 +61,7 @@ func WarningText(f reflexes.Finding) string {
 	return fmt.Sprintf("reflex %s: %s: %s; %s", f.Rule, f.Path, f.Why, f.Fix)
 }
 
-// declaredNames lists the apps and senses that rules can refer to.
+// declaredNames lists the declared apps and sensors, to which reflex rules may refer.
 func declaredNames(all ...intent.Intents) (d reflexes.Declared) {
 	for _, in := range all {
 		for _, a := range in.Apps {

@@ -7,29 +7,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// LiveRequest is the body of POST /v1/live/{set}, which declares a live program. The mesh must have
-// its packages.
+// LiveRequest is the body of POST /v1/live/{set}. It installs a live program: a user's executable that the leader runs
+// repeatedly to generate declarations, like an autoscaler. The program's binaries must have been uploaded first.
 type LiveRequest struct {
 	Binaries map[string]string `json:"binaries"` // for each architecture, the digest of a tar.gz with one static executable
 	Pins     []topology.Pin    `json:"pins,omitempty"`
 	Limits   intent.LiveLimits `json:"limits,omitzero"`
-	// Adopt lists existing declarations that belong to no set, and that the program's set takes over. Each entry is an app's
-	// name, reflex/NAME or sense/NAME.
+	// Adopt lists existing declarations that the program will manage from now on. They must not belong to another project.
+	// Each entry is an app's name, "reflex/NAME" for a rule, or "sense/NAME" for a sensor.
 	Adopt []string `json:"adopt,omitempty"`
 }
 
-// LiveStatus is the status of a live program.
+// LiveStatus is the status of a user's program that the leader runs to generate declarations, such as an autoscaler.
 type LiveStatus struct {
 	Set           string            `json:"set"`
 	Paused        bool              `json:"paused,omitempty"`
-	By            string            `json:"by,omitempty"`      // who applied the live program
+	By            string            `json:"by,omitempty"`      // the user who installed the program
 	Expires       *time.Time        `json:"expires,omitempty"` // expiry of the operator token with whose rights the program runs
 	Applied       uint64            `json:"applied"`           // Raft index at which the program was applied
 	Architectures []string          `json:"architectures"`
 	Limits        intent.LiveLimits `json:"limits"`
-	Versions      map[string]string `json:"versions"` // version of each app in the program's set
+	Versions      map[string]string `json:"versions"` // current version of each app that the program manages
 
-	Holds []topology.Hold `json:"holds"` // safeguards that block the program's output; empty if all output is applied
+	Holds []topology.Hold `json:"holds"` // reasons why generated declarations are not being applied; empty if all are
 	// Pending identifies the changes that safeguards are holding back. A LiveApproval names this value to approve them. It
 	// is empty if no change is held back.
 	Pending    string         `json:"pending,omitempty"`
@@ -39,7 +39,7 @@ type LiveStatus struct {
 	Decisions  []LiveDecision `json:"decisions,omitempty"`  // changes that the program has made, oldest first
 }
 
-// LiveDecision is one change that a live program has made to its set.
+// LiveDecision records one occasion on which a user's program, such as an autoscaler, changed the apps that it manages.
 type LiveDecision struct {
 	Index      uint64                `json:"index"`
 	Time       time.Time             `json:"time"`
@@ -48,7 +48,8 @@ type LiveDecision struct {
 	ApprovedBy string                `json:"approved_by,omitempty"`
 }
 
-// LiveRun is the input and output of one run of a live program. View has only the values that the program read.
+// LiveRun is the input and output of one run of a user's declaration-generating program. View contains only the values that
+// the program read.
 type LiveRun struct {
 	View   intent.ViewData `json:"view"`
 	Output intent.Output   `json:"output"`
@@ -56,13 +57,15 @@ type LiveRun struct {
 
 // LiveApproval is the body of POST /v1/live/{set}/approve.
 type LiveApproval struct {
-	Pending string `json:"pending"` // LiveStatus.Pending, as the user has seen it
+	Pending string `json:"pending"` // identifies the blocked changes to approve; copy it from LiveStatus.Pending
 }
 
-// LivePlanRequest is the body of POST /v1/live-plan, which previews the effect of one output of a live program.
+// LivePlanRequest is the body of POST /v1/live-plan. It asks for a dry run of the declarations that a user's program has
+// generated.
 type LivePlanRequest struct {
 	Set string `json:"set,omitempty"`
-	// Intents are the program's output, with digests; nil leaves the set as it is. Partial is set if the output lacks values.
+	// Intents are the generated declarations, with package digests resolved. Nil means no change. Partial is set if some
+	// measurements that the program needs were unavailable.
 	Intents *intent.Intents   `json:"intents,omitempty"`
 	Partial bool              `json:"partial,omitempty"`
 	Limits  intent.LiveLimits `json:"limits,omitzero"`
@@ -74,7 +77,7 @@ type LivePlanRequest struct {
 type LivePlan struct {
 	Preview       topology.Preview `json:"preview"`
 	Holds         []topology.Hold  `json:"holds,omitempty"`
-	View          intent.ViewData  `json:"view"`          // the state that the program would read, without the values that hosts measure
+	View          intent.ViewData  `json:"view"`          // resulting mesh state, as input for the user's program; has no measurements
 	Architectures []string         `json:"architectures"` // CPU architectures of the hosts that may become leader
 }
 

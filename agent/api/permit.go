@@ -1,8 +1,8 @@
 package api
 
-// PermitRequest is the body of POST /v1/permit, by which a host asks for one mesh-wide reflex action. The leader
-// checks the safeguards and charges the action budget. It also commits the action, unless the host performs it itself.
-// Action.Loan is not used.
+// PermitRequest is the body of POST /v1/permit. A host sends it when a reflex rule wants to act beyond that host, as by
+// moving a copy. The leader runs its safety checks and counts the action against the mesh's rate limit. If the action is a
+// change of the mesh's state, the leader also carries it out. The field Action.Loan is ignored.
 type PermitRequest struct {
 	Action ActRequest `json:"action"`
 	Boot   string     `json:"boot"` // boot id of the requesting host's kernel
@@ -12,8 +12,8 @@ type PermitRequest struct {
 	Alive int `json:"alive,omitempty"`
 }
 
-// Permit is the leader's answer to a PermitRequest. If the leader refuses this particular action, it returns an error
-// instead.
+// Permit is the leader's answer to a PermitRequest. It either allows the action, or says that all mesh-wide actions are
+// currently blocked. A problem with the requested action itself is returned as an API error instead.
 type Permit struct {
 	// Denied says why the leader permits no action at present. Empty: the action is permitted.
 	Denied string `json:"denied,omitempty"`

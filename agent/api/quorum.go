@@ -18,14 +18,15 @@ type QuorumPlan struct {
 	Lost      []string            `json:"lost"`
 	Survivors []string            `json:"survivors"`
 	Adopted   []topology.Adoption `json:"adopted"`
-	// Replaced lists the copies without data that ran on the lost hosts.
+	// Replaced lists the stateless copies of the lost hosts. They will be started on other hosts.
 	Replaced []topology.CopyKey `json:"replaced"`
 	// Stranded lists the copies whose data is on a lost host.
 	Stranded []StrandedCopy `json:"stranded"`
-	// Leases names the singletons and addresses that must wait LeaseWaitMS, until their old leases have expired.
+	// Leases lists the singleton apps and floating addresses that cannot resume right after the recovery. They must wait
+	// LeaseWaitMS for their old leases to expire.
 	Leases      []string `json:"leases"`
 	LeaseWaitMS int64    `json:"lease_wait_ms,omitempty"`
-	// LostSecrets names the secrets whose value no voter can read afterwards.
+	// LostSecrets lists the secrets that no voter will be able to decrypt after the recovery.
 	LostSecrets []string `json:"lost_secrets"`
 }
 
@@ -35,8 +36,8 @@ type StrandedCopy struct {
 	Host   string           `json:"host"`
 	Mirror string           `json:"mirror,omitempty"` // a surviving host that holds a mirror of the data
 	Backup bool             `json:"backup,omitempty"` // the app declares backups
-	// Elsewhere is set if the app's other copies (its peers) or another app may have the current data, which a restore could
-	// overwrite.
+	// Elsewhere is set if the app may replicate its data by itself, to its other copies or to another app such as a database
+	// standby. Restoring an older state could then overwrite newer data.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// RecoverRequest is the body of POST /v1/apps/{app}/recover. The copy gives up its current data, and starts from a
-// mirror, a backup or kept data.
+// RecoverRequest is the body of POST /v1/apps/{app}/recover, which replaces a copy's data. The new data comes from a mirror,
+// a backup, or an old data directory that a host has retained.
 type RecoverRequest struct {
 	// WithPeers says that the app's copies are peers, and that the caller restores all of them while they are stopped. It
 	// suppresses the warning about the other copies.
@@ -18,12 +18,13 @@ type RecoverRequest struct {
 
 	// Host is where the copy will run. The default is the mirror's host, or for a backup the copy's current host.
 	Host   string        `json:"host,omitempty"`
-	Backup *BackupChoice `json:"backup,omitempty"`  // the backup to restore; if nil, Kept is used, or else the newest mirror
-	Kept   string        `json:"kept,omitempty"`    // id of the kept data (an unused data directory or mirror) to start from
+	Backup *BackupChoice `json:"backup,omitempty"`  // backup to restore; if no source is given, the newest mirror is used
+	Kept   string        `json:"kept,omitempty"`    // id of a retained, unused data directory or mirror to start from
 	DryRun bool          `json:"dry_run,omitempty"` // only describe the recovery
 }
 
-// BackupChoice selects the newest backup that matches, in the series that ChooseSeries returns. Each field is optional.
+// BackupChoice is a filter that selects the backup to restore. Every field is optional. The newest match is used. If the
+// matches belong to different data histories, ChooseSeries decides between them.
 type BackupChoice struct {
 	Of     string    `json:"of,omitempty"`     // whose backup to use: an app, or a copy such as db/0; default: the recovered copy
 	Target string    `json:"target,omitempty"` // backup target to search; default: the app's own, or any if it has none
@@ -39,19 +40,21 @@ type RecoverResponse struct {
 	From     string    `json:"from"` // the host that has the copy's current data
 	To       string    `json:"to"`
 	Taken    time.Time `json:"taken"`            // the point in time that the recovered data reflects
-	Holder   string    `json:"holder,omitempty"` // the host that has the mirror or the kept data
+	Holder   string    `json:"holder,omitempty"` // the host from which the data comes, unless it comes from a backup
 	Backup   *Backup   `json:"backup,omitempty"`
 	// Group lists the apps that stop and start with the copy, if its app is in a group.
 	Group []string `json:"group,omitempty"`
-	// Waits names an app in Group that has no source to recover its data from yet, and gives the remedy.
+	// Waits is a message for the user if the recovery is blocked: another app of the group has no data source yet. It names
+	// that app and says what to do.
 	Waits string             `json:"waits,omitempty"`
 	Kept  *topology.KeptData `json:"kept,omitempty"`
 	// Warnings point out that newer data exists, or that two copies might write at the same time.
 	Warnings []string `json:"warnings,omitempty"`
-	// Doubt lists alternative backups. It is set if the request names no backup id, and also matches backups of another
-	// series or fork.
+	// Doubt lists other backups that the user may have meant: they fit the request too, but have a different data history.
+	// It is empty if the request gave a backup id.
 	Doubt BackupDoubt `json:"doubt,omitzero"`
-	// Live is set if the running copy loads a dump, which the app's other copies then replicate. No data is set aside.
+	// Live is true for an online restore: a database dump is imported into the running copy, and the app's other copies
+	// replicate it. Unlike in other recoveries, the old data is not retained.
 	Live bool `json:"live,omitempty"`
 }
 
@@ -62,7 +65,7 @@ type BackupResponse struct {
 
 // VerifyResponse is the answer of POST /v1/apps/{app}/verify.
 type VerifyResponse struct {
-	// Revisions maps each copy to the number of its test restore. The result will carry that number in
-	// topology.ProofStatus.Number.
+	// Revisions has the id of the restore test that was requested for each copy. To find a test's result, look for that id
+	// in topology.ProofStatus.Number.
 	Revisions map[string]uint64 `json:"revisions"`
 }

@@ -28,9 +28,8 @@ func NewJudge() (*Judge, error) {
 	return &Judge{c}, nil
 }
 
-// Reflex validates a reflex before it is declared. app is the app that contains it, or
-// empty. Problems are returned as an *intent.ValidationError with paths relative to the
-// reflex.
+// Reflex checks that a self-healing rule compiles and has no fatal lint findings. Pass the name of the app that declares the
+// rule, or "" for a top-level rule. Problems are returned as an *intent.ValidationError, with paths relative to the rule.
 func (j *Judge) Reflex(r intent.Reflex, app string) error {
 	rule, err := j.Rule(r, app)
 	if err != nil {
@@ -49,12 +48,14 @@ func (j *Judge) Rule(r intent.Reflex, app string) (*reflexes.Rule, error) {
 	return rule, nil
 }
 
-// RuleName returns a reflex's name on hosts: REFLEX, or APP/REFLEX inside an app.
+// RuleName returns the qualified name of a self-healing rule: "web/restart" for the rule "restart" of app "web", or just
+// "restart" if it belongs to no app.
 func RuleName(reflex, app string) string {
 	return topology.RuleKey(app, reflex)
 }
 
-// SplitRule splits a result of RuleName into the reflex and its app.
+// SplitRule splits a qualified rule name such as "web/restart" into the short name and the app. It is the inverse of
+// RuleName.
 func SplitRule(rule string) (reflex, app string) {
 	if app, reflex, ok := strings.Cut(rule, "/"); ok {
 		return reflex, app
@@ -114,7 +115,8 @@ func hasReflexes(in intent.Intents) bool {
 	return n > 0
 }
 
-// Far returns the RuleName of each reflex that may take mesh-wide actions.
+// Far lists the declared reflex rules whose actions can reach beyond their own host. Names are qualified with the app, as in
+// "web/restart".
 func Far(in intent.Intents) (out []string, err error) {
 	if !hasReflexes(in) {
 		return nil, nil
@@ -152,9 +154,11 @@ type Reflex struct {
 	Scope string   `json:"scope"`
 	When  string   `json:"when"`
 	Act   []string `json:"act"`
-	Class string   `json:"class,omitempty"` // "tell" (only emits), "A" (local actions) or "B" (mesh-wide actions)
-	Limit string   `json:"limit,omitempty"` // rate limit of the reflex's actions on each host
-	Stage string   `json:"stage,omitempty"` // where the reflex is in force during a staged rollout
+	// Class says how far the rule's actions reach. "tell": the rule just publishes events. "A": it acts on its own host.
+	// "B": it affects the rest of the mesh.
+	Class string `json:"class,omitempty"`
+	Limit string `json:"limit,omitempty"` // rate limit of the reflex's actions on each host
+	Stage string `json:"stage,omitempty"` // the hosts on which the rule is active while it is being rolled out in stages
 	// Declared is the full declaration, with defaults.
 	Declared intent.Reflex `json:"declared"`
 }
@@ -179,7 +183,7 @@ type ReflexMute struct {
 	ForMS int64 `json:"for_ms"`
 }
 
-// ReflexTarget is the state of a reflex for one target.
+// ReflexTarget is the state of a self-healing rule for one of the things that it watches, such as a copy or a disk.
 type ReflexTarget struct {
 	Target    string       `json:"target"`
 	State     string       `json:"state"` // inactive, pending, firing, acting, cooling, exhausted, off or disabled
@@ -189,11 +193,11 @@ type ReflexTarget struct {
 	RetryMS   int64        `json:"retry_ms,omitempty"` // milliseconds until the blocked action is tried again
 	Next      string       `json:"next"`               // the next action
 	Rung      int          `json:"rung"`               // index of the current step in the reflex's list of actions, from 0
-	Tries     int          `json:"tries"`              // number of actions at the current step that did not help
+	Tries     int          `json:"tries"`              // how often the rule has tried its current action without success
 	BackoffMS int64        `json:"backoff_ms,omitempty"`
 	Left      int          `json:"left,omitempty"` // number of actions that the reflex's rate limit still allows
 	Facts     []ReflexFact `json:"facts"`
-	// Holds describes the copies that the reflex currently throttles.
+	// Holds describes the resource limits that the rule currently imposes on copies.
 	Holds []string `json:"holds,omitempty"`
 }
 
@@ -218,7 +222,7 @@ type ReflexVar struct {
 	Values []ReflexFact `json:"values"`
 }
 
-// ShowReflex converts a declared reflex to its listed form.
+// ShowReflex converts a rule's declaration to an entry of the GET /v1/reflexes response.
 func ShowReflex(r intent.Reflex, app string) Reflex {
 	out := Reflex{Name: r.Name, App: app, Mode: r.Mode, Scope: r.Scope, When: r.When, Act: []string{}, Limit: r.Limit, Declared: r}
 	if out.Mode == "" {

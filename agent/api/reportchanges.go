@@ -10,8 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// ageToleranceMS is how far a duration in a copy's report, such as its age, may differ from the leader's estimate before
-// the host reports the copy again.
+// ageToleranceMS limits the drift of durations such as a copy's age. Hosts send only changes, so the leader advances these
+// durations by the time between reports. If the real value differs by more than this, the host sends the copy's report
+// again.
 const ageToleranceMS = 100
 
 // ReportChanges is the body of POST /v1/report/changes: the difference between a host's Report
@@ -121,7 +122,8 @@ func (c CopyReport) nearlyEqual(o CopyReport) bool {
 
 func sameTime(a, b *time.Time) bool { return a == b || a != nil && b != nil && a.Equal(*b) }
 
-// diffByKey returns the elements of now that are new or changed, and the keys of those that are gone.
+// diffByKey compares two versions of a list. It returns the elements that were added or changed, and the keys of those that
+// were removed.
 func diffByKey[T any, K comparable](before, now []T, key func(T) K, same func(old, now T) bool) (changed []T, gone []K) {
 	left := make(map[K]int, len(before))
 	for i, old := range before {

@@ -21,10 +21,11 @@ type Secret struct {
 	DNSHook       bool     `json:"dns_hook,omitempty"`       // the DNS hook of the ingress uses it
 
 	OfSet string    `json:"of_set,omitempty"` // the set of declarations with which the current value was applied
-	Until time.Time `json:"until,omitzero"`   // when the secret will be deleted, if it belongs to a set and is unused
+	Until time.Time `json:"until,omitzero"`   // when an unused secret will be deleted; only for secrets applied with a project
 }
 
-// EarlierValue is a previous value of a secret that no app uses. A rollback of the secret can bring it back.
+// EarlierValue is an old version of a secret. No app uses this version any more, but a rollback of the secret can restore
+// it.
 type EarlierValue struct {
 	Version int       `json:"version"`
 	Until   time.Time `json:"until"`

@@ -33,9 +33,9 @@ func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][
 // EqualSecret reports whether the stored, encrypted value of the named secret equals value.
 type EqualSecret func(name string, stored topology.SecretValue, value []byte) bool
 
-// PlannedSecrets returns the secret versions that the request would store, for PutIntents.Secrets. New values are not
-// encrypted yet. The intents must be those of the request, already checked. If the function equal is nil, each existing
-// secret counts as unchanged, and gets a warning.
+// PlannedSecrets works out which secret versions the request would store, in the form of PutIntents.Secrets. It encrypts
+// nothing. Pass the request's validated declarations, and a callback that compares a new value with a stored one. Without
+// the callback, existing secrets are assumed unchanged, with a warning for each.
 func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, equal EqualSecret) (planned map[string]topology.SecretValue, warnings []string, _ error) {
 	used, err := UsedSecrets(in, r.Secrets)
 	if len(used) == 0 {

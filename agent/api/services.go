@@ -28,11 +28,11 @@ type ServicesReport struct {
 	Unreached []string           `json:"unreached,omitempty"` // apps whose ready copies are all unreachable from this host
 }
 
-// LinkReport describes a host's part of the overlay network between copies. It is zero for a host whose service
-// addresses do not use the kernel.
+// LinkReport is the state of the overlay network on one host. It is zero unless the host provides service addresses with
+// nftables (ServicesKernel).
 type LinkReport struct {
-	// Idle is set until the leader's names table defines an overlay network. While it is set, the field Why reports only
-	// some of the possible obstacles.
+	// Idle is true if the leader has not configured an overlay network yet. The host has then run only preliminary checks,
+	// so setting up the network may still fail even if no error is reported.
 	Idle      bool   `json:"idle,omitempty"`
 	Kernel    bool   `json:"kernel,omitempty"`    // the host has set up the overlay network in its kernel, or has tried to
 	WireGuard bool   `json:"wireguard,omitempty"` // its kernel has WireGuard
@@ -78,7 +78,7 @@ type TryLinkRequest struct {
 
 // TryLinkResponse is the answer to a TryLinkRequest.
 type TryLinkResponse struct {
-	MTU    int        `json:"mtu"`    // the size of the full datagrams
+	MTU    int        `json:"mtu"`    // size of the largest test datagrams that were sent
 	Caller netip.Addr `json:"caller"` // the source of the request, as the answering host sees it
 }
 
@@ -115,7 +115,7 @@ const (
 // PortReach says whether a port of a copy answers other hosts.
 type PortReach struct {
 	Outcome string `json:"outcome"`
-	From    string `json:"from,omitempty"` // the host that tried
+	From    string `json:"from,omitempty"` // the host that tested the connection to the port
 	Why     string `json:"why,omitempty"`  // cause and remedy, unless the port is open
 }
 

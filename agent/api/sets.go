@@ -9,13 +9,15 @@ const DevMesh = "dev"
 type Sets struct {
 	Apps []SetApp `json:"apps"` // the apps with their sets, sorted by app name
 
-	// The following fields decide how a Compose project can run. Only a leader sets them, and only for ?able=true.
+	// The following fields describe the mesh's capabilities, which decide how a Compose project is run. Only the leader
+	// fills them in, and only if the request asks for them with the query parameter able=true.
 	Level       uint `json:"level,omitempty"`        // the highest feature level that all voters support
 	OwnNetworks bool `json:"own_networks,omitempty"` // whether any host can give a copy its own network
 	Dev         bool `json:"dev,omitempty"`          // whether the mesh was created by ganglion dev
 }
 
-// SetApp is an app with the name of its set, and its service name within that set.
+// SetApp says which project an app belongs to, and its service name there. A project, or "set", is a group of apps that are
+// applied together, as with Compose.
 type SetApp struct {
 	App     string `json:"app"`
 	Set     string `json:"set,omitempty"`

@@ -73,11 +73,12 @@ type Operator struct {
 	Name    string     `json:"name"`
 	Expires *time.Time `json:"expires"` // when the operator's token expires; null if never
 	topology.Rights
-	// Withheld lists the apps that a confined token names but grants no rights on. It maps each such app to the reason.
+	// Withheld maps app names to the reason why access is denied even though the token lists the app. It applies only to
+	// tokens that are restricted to unprivileged apps (TokenRequest.Confined).
 	Withheld map[string]string `json:"withheld,omitempty"`
 }
 
-// OperatorOf returns the operator of a token, with the apps that the token covers in state.
+// OperatorOf describes the holder of an API token: the name, and the rights that the token grants in the given mesh state.
 func OperatorOf(state *topology.State, t topology.PutToken) Operator {
 	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: topology.RightsOf(state, t), Withheld: t.Terms.Rights.Withheld(state)}
 }

@@ -34,8 +34,10 @@ type Traffic struct {
 // CopyTraffic counts the requests that an ingress has sent to one copy.
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
-	Failed   uint64 `json:"failed"`            // requests that got a 5xx, were abandoned, or bypassed the copy as an outlier
-	Outlier  bool   `json:"outlier,omitempty"` // the ingress has ejected the copy for its failures, and sends it no requests
+	// Failed counts 5xx responses and requests that the client abandoned. It also counts requests that went elsewhere
+	// because the ingress had ejected this copy.
+	Failed  uint64 `json:"failed"`
+	Outlier bool   `json:"outlier,omitempty"` // the ingress has ejected the copy for its failures, and sends it no requests
 }
 
 // TrafficOfCopy returns the requests to copy n of an app, summed over all versions in one reading of an ingress. routed
@@ -154,7 +156,8 @@ func TrafficSince(before, now []Traffic) []Traffic {
 	return out
 }
 
-// TrialReport is the wire form of a topology.TrialObs.
+// TrialReport has one host's request and error counts for a new app version. A rollout uses them to decide whether that
+// version is healthy.
 type TrialReport struct {
 	App       string `json:"app"`
 	Started   uint64 `json:"started"`
@@ -164,7 +167,8 @@ type TrialReport struct {
 	AgeMS     int64  `json:"age_ms"`
 }
 
-// Obs converts the report to a topology.TrialObs. age is the time since the report arrived.
+// Obs converts the request counts to the form that the leader's rollout logic reads. The argument is the time since the
+// report arrived.
 func (r TrialReport) Obs(age time.Duration) topology.TrialObs {
 	return topology.TrialObs{
 		Started: r.Started, Requests: r.Requests, Errors: r.Errors,

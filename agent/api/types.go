@@ -50,7 +50,9 @@ type Mesh struct {
 	Rebalance string       `json:"rebalance"`         // limit on copies moved for rebalancing, such as "10/10m", or "off"
 	Balance   string       `json:"balance,omitempty"` // the current activity of rebalancing, or why it waits
 
-	ReflexStage  string `json:"reflex_stage"`          // trouble-free time for each stage of a reflex's rollout, such as "2m", or "off"
+	// ReflexStage is how long a new self-healing rule must run without problems before it is enabled on more hosts. It is a
+	// duration such as "2m", or "off".
+	ReflexStage  string `json:"reflex_stage"`
 	ServiceRange string `json:"service_range"`         // IP range of service addresses, such as "198.19.0.0/17"
 	ImageRoot    string `json:"image_root,omitempty"`  // whether containers may run as root: "on" or "off"
 	SelfCordon   string `json:"self_cordon,omitempty"` // whether unfit hosts may cordon themselves: "on" or "off"
@@ -62,7 +64,9 @@ type Mesh struct {
 
 	topology.Boundaries
 
-	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
+	// Live has the status of each user program that generates declarations, such as an autoscaler. The fields
+	// LiveStatus.Reads and LiveStatus.Decisions are left empty.
+	Live []LiveStatus `json:"live,omitempty"`
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // periodic work on backup targets; omitted for an operator limited to some apps
 
@@ -89,7 +93,9 @@ type ExpiringToken struct {
 type MeshSettings struct {
 	Rebalance string `json:"rebalance,omitempty"` // rebalancing: "off", "on", or a limit on copies moved per period, such as "10/10m"
 
-	ReflexStage  string `json:"reflex_stage,omitempty"`  // staged reflex rollouts: "off", "on", or the trouble-free time per stage, as in "2m"
+	// ReflexStage sets whether new self-healing rules are enabled on a few hosts at a time. It is "off", "on", or how long
+	// each stage must run without problems, such as "2m".
+	ReflexStage  string `json:"reflex_stage,omitempty"`
 	ServiceRange string `json:"service_range,omitempty"` // IPv4 range of service addresses, such as "198.19.0.0/17"
 	ImageRoot    string `json:"image_root,omitempty"`    // whether containers may run as root: "on" or "off"
 	SelfCordon   string `json:"self_cordon,omitempty"`   // whether unfit hosts may cordon themselves: "on" or "off"
@@ -121,8 +127,8 @@ type Frozen struct {
 	Until time.Time `json:"until,omitzero"` // when the leader ends the freeze; zero if it lasts until a thaw is requested
 }
 
-// FreezeRequest is the body of POST /v1/freeze. Without Apps it freezes everything. Hard
-// also freezes restarts in place.
+// FreezeRequest is the body of POST /v1/freeze, which pauses automatic actions for the listed apps, or for the whole mesh if
+// the list is empty. Crashed copies are still restarted on their hosts, unless Hard is true.
 type FreezeRequest struct {
 	Apps []string        `json:"apps,omitempty"`
 	Hard bool            `json:"hard,omitempty"`
@@ -135,13 +141,13 @@ type ThawRequest struct {
 	Records [][]byte `json:"records,omitempty"`
 }
 
-// FreezeState is the answering host's view of the freeze, for GET /v1/local/freeze, POST
-// /v1/freeze and POST /v1/thaw.
+// FreezeState says whether automatic actions are paused, as far as the answering host knows. It is the response of GET
+// /v1/local/freeze, POST /v1/freeze and POST /v1/thaw.
 type FreezeState struct {
 	Host    string   `json:"host"`
 	Frozen  *Frozen  `json:"frozen"`
 	By      string   `json:"by,omitempty"`      // who requested the last freeze or thaw
-	Thawed  uint64   `json:"thawed,omitempty"`  // epoch of the last thaw
+	Thawed  uint64   `json:"thawed,omitempty"`  // sequence number of the last command that resumed automatic actions
 	Records [][]byte `json:"records,omitempty"` // the host's signed freeze records, to be sent in a ThawRequest
 }
 
@@ -170,7 +176,8 @@ type Host struct {
 	Notes []Note `json:"notes,omitempty"`
 	// Maintenance is set while this host is being rebooted or upgraded, or after that has failed.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
-	// Settings is set for a host that accepts host blocks.
+	// Settings says which of the host's settings are local and which are declared centrally. It is nil if the host does not
+	// accept central settings.
 	Settings *HostSettings `json:"settings,omitempty"`
 	// Ingress is set for the hosts that are to run the ingress.
 	Ingress *IngressReport `json:"ingress,omitempty"`
@@ -179,7 +186,7 @@ type Host struct {
 
 	Stale bool `json:"stale,omitempty"` // the answer was given without a leader and may be outdated; see Leaderless
 
-	// Reflexes lists the reflexes on this host that need an operator's attention.
+	// Reflexes lists the self-healing rules on this host that need an operator's attention.
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"`
 
 	// Cordon is set while the host has taken itself out of service.
@@ -187,25 +194,28 @@ type Host struct {
 	// Disk is why the host's disk refuses writes. DiskFull is set if freeing space would fix that.
 	Disk     string `json:"disk,omitempty"`
 	DiskFull bool   `json:"disk_full,omitempty"`
-	// Reporting is set while the host reports to the leader. Otherwise its notes and reflexes are old.
+	// Reporting is true while the leader receives this host's reports. If it is false, the problems listed for the host may
+	// be outdated.
 	Reporting bool `json:"reporting,omitempty"`
-	// Starting is set while the host's agent has not run long enough to detect all troubles.
+	// Starting is set while the host's agent has not run long enough to detect all problems.
 	Starting bool `json:"starting,omitempty"`
 }
 
 // Cordon says why a host has taken itself out of service.
 type Cordon struct {
 	Cause topology.Cordon `json:"cause"`
-	Why   string          `json:"why,omitempty"` // the disk fault, or the names of the reflexes, that caused the cordon
+	Why   string          `json:"why,omitempty"` // details: the disk fault, or the names of the rules that cordoned the host
 	// Ignored says why the mesh does not act on the cordon. Only the leader sets it.
 	Ignored string `json:"ignored,omitempty"`
 }
 
-// HostSettings says where a host's settings come from. It covers the keys that a host block can set.
+// HostSettings says which of a host's settings are configured on the host itself, and which centrally in the mesh. It covers
+// only the keys for which both are possible.
 type HostSettings struct {
-	Declared []string `json:"declared,omitempty"` // keys whose values come from the mesh's host blocks
+	Declared []string `json:"declared,omitempty"` // keys whose values are declared centrally in the mesh
 	Own      []string `json:"own,omitempty"`      // keys that are set locally: in agent.hcl, by a flag or by an environment variable
-	// Waits says why the host has not applied a change of its host blocks yet. Turn is set while it is applying one.
+	// Hosts apply changed central settings one at a time. The field Waits is the reason why this host has not applied them
+	// yet. The field Turn is true while it is applying them.
 	Waits string `json:"waits,omitempty"`
 	Turn  bool   `json:"turn,omitempty"`
 }
@@ -250,14 +260,15 @@ type ApplyRequest struct {
 	Intents     intent.Intents `json:"intents"`
 	Set         string         `json:"set,omitempty"`
 	Prune       bool           `json:"prune,omitempty"`
-	PartVolumes bool           `json:"part_volumes,omitempty"` // accept that apps no longer see the files of the volumes in Preview.Parted
-	Take        bool           `json:"take,omitempty"`         // allow taking over declarations that belong to another set
+	PartVolumes bool           `json:"part_volumes,omitempty"` // apply the change even if it cuts an app off from a volume's existing files
+	Take        bool           `json:"take,omitempty"`         // allow taking over declarations that were applied as part of another project
 	Keep        []string       `json:"keep,omitempty"`         // apps that Prune does not remove
 	AwaitData   []string       `json:"await_data,omitempty"`   // apps to place but keep stopped until they are explicitly started
 	Lose        []string       `json:"lose,omitempty"`         // hosts whose loss to simulate; only for a plan
 	Drain       []string       `json:"drain,omitempty"`        // hosts whose drain to simulate; only for a plan
 
-	// Secrets holds values that are stored together with the apps that declare them. They belong to Set.
+	// Secrets has secret values, by name, to store together with the apps that use them. They become part of the same
+	// project as those apps.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 }
 
@@ -268,38 +279,41 @@ type ApplyResponse struct {
 	Versions map[string]string `json:"versions"` // the version that each app in the request is now rolling out
 	// Warnings are lint findings about the declared reflexes.
 	Warnings []reflexes.Finding `json:"warnings,omitempty"`
-	// Staged lists, by RuleName, the reflexes whose rollout starts on a single host. Stage is how long each stage of
-	// that rollout must pass without trouble.
+	// Staged lists the reflex rules that will be rolled out gradually, starting on one host. Stage is how long they must run
+	// without problems before they reach more hosts.
 	Staged []string `json:"staged,omitempty"`
 	Stage  string   `json:"stage,omitempty"`
 	// Data lists the data of the removed apps, as far as hosts reported it.
 	Data []topology.AppData `json:"data,omitempty"`
-	// Dangling describes the dependencies of other apps on apps and ports that were removed.
+	// Dangling warns about remaining apps that still refer to a removed app or port.
 	Dangling []string `json:"dangling,omitempty"`
-	// UnknownLabels describes the labels that the apps refer to and no host has, and the unknown hosts and apps in their
-	// place blocks.
+	// UnknownLabels warns about placement constraints that name a nonexistent label, host or app.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
-	// HostWarnings are about host blocks that have no effect, or that forbid a path which a copy mounts.
+	// HostWarnings are about centrally declared host settings that have no effect, or that would forbid an existing mount.
 	HostWarnings []string `json:"host_warnings,omitempty"`
-	// BackupWarnings are about the passwords of backup targets, hosts without restic, and data that loses a mirror or backups.
+	// BackupWarnings point out risks to data. Examples: the change removes an app's backup or mirror, a host lacks restic,
+	// or a backup password should be saved elsewhere.
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
 	// EarlierData names the copies that will start empty, although a host keeps earlier data under their name.
 	EarlierData []string `json:"earlier_data,omitempty"`
 	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
 	LinkWarnings []string `json:"link_warnings,omitempty"`
-	// WorkerWarnings name the changed apps whose secrets may reach a worker host without the app having asked for workers.
+	// WorkerWarnings point out secrets that may be sent to workers, which are less trusted hosts. Apps that explicitly opt
+	// in to running on workers cause no warning.
 	WorkerWarnings []string `json:"worker_warnings,omitempty"`
-	// UpdateWarnings name the apps with peers whose count changes, and the updates that interrupt an app's service.
+	// UpdateWarnings point out disruptive updates: those that cause downtime, and those that resize a clustered app.
 	UpdateWarnings []string `json:"update_warnings,omitempty"`
-	// Unguarded has a warning if the mesh loses its last notify declaration, or its last backup.
+	// Unguarded warns if the change leaves the mesh without any alert webhook, or without any backup.
 	Unguarded []string `json:"unguarded,omitempty"`
 	// Ready gives the number of copies that stay ready during the update, for each app that may need a quorum.
 	Ready []topology.ReadyLeft `json:"ready,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key can decrypt.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
-	// Parted lists the volumes whose files the apps of a restored snapshot no longer see.
+	// Parted is set after a snapshot was restored. It lists the volumes whose existing files are not visible under the
+	// restored app declarations.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
-	// KeptImages is set by the client, because only the client contacts registries.
+	// KeptImages lists the images that were not updated because their registry was unreachable. The client fills it in,
+	// since agents do not contact registries.
 	KeptImages []KeptImage `json:"kept_images,omitempty"`
 }
 
@@ -329,8 +343,8 @@ type AppVersion struct {
 // RollbackRequest is the body of POST /v1/apps/{app}/rollback.
 type RollbackRequest struct {
 	To string `json:"to,omitempty"` // a version in the history; empty means the last one that proved good
-	// PartVolumes allows the rollback even if the app would then no longer see a volume's existing files at the volume's
-	// path.
+	// PartVolumes allows the rollback even if it cuts the app off from a volume's existing files, as when the volume's path
+	// changes.
 	PartVolumes bool `json:"part_volumes,omitempty"`
 }
 
@@ -339,8 +353,8 @@ type RollbackRequest struct {
 type RollbackResponse struct {
 	ApplyResponse
 	From string `json:"from"` // the version that the app had
-	// GivenUp names a version that the mesh or an earlier rollback had already abandoned, in which case this rollback
-	// changed nothing. Why gives the reason. Earlier is the version that a further rollback could return to.
+	// These three fields are set if nothing was done because the app had already been rolled back. In order, they hold the
+	// abandoned version, the reason why it was abandoned, and an older version to which the user can still roll back.
 	GivenUp string `json:"given_up,omitempty"`
 	Why     string `json:"why,omitempty"`
 	Earlier string `json:"earlier,omitempty"`
@@ -408,20 +422,22 @@ type Removal struct {
 	Done     bool     `json:"done"`
 	Waiting  string   `json:"waiting,omitempty"`
 	Revision uint64   `json:"revision,omitempty"` // mesh revision at which the host was removed from the list of members
-	Proved   []string `json:"proved"`             // parts verified to be gone: copies, files, peer, identity
-	Unproved []string `json:"unproved"`           // parts that could not be verified
+	Proved   []string `json:"proved"`             // what was verified to be removed: "copies", "files", "peer" or "identity"
+	Unproved []string `json:"unproved"`           // what could not be verified to be removed, such as "copies" or "files"
 	// Data lists the data that apps had on the host before the removal.
 	Data []topology.AppData `json:"data,omitempty"`
-	// Secrets lists the secrets that the host could read.
+	// Secrets lists the secrets to which the removed host had access. They may need to be rotated.
 	Secrets []SeenSecret `json:"secrets,omitempty"`
-	// WithData maps each secret that the host could read to the apps that use it and have volumes. The data in those volumes
-	// may depend on the secret's value.
+	// WithData maps each secret that was exposed to the removed host to the stateful apps that use it. Rotating such a
+	// secret needs care, because stored data may depend on the old value.
 	WithData map[string][]string `json:"with_data,omitempty"`
 	// OwnToken is the id of the token with which the caller is logged in, if any.
 	OwnToken string `json:"own_token,omitempty"`
-	// Credentials maps a secret in Secrets to the backup targets whose storage it gives access to.
+	// Credentials lists the exposed secrets that give access to backup storage. It maps each secret's name to the backup
+	// targets that use it.
 	Credentials map[string][]string `json:"credentials,omitempty"`
-	// Passwords maps a secret in Secrets to the backup targets whose repository it decrypts.
+	// Passwords lists the exposed secrets that are encryption passwords of backups. It maps each secret's name to the backup
+	// targets that use it.
 	Passwords map[string][]string `json:"passwords,omitempty"`
 	// Certificates is set if the host could read the private keys of certificates that the mesh obtained.
 	// CertificateKeys is set if it could read the key of the ACME account, or of the mesh's CA for routes.
@@ -488,14 +504,14 @@ type Report struct {
 	PortsTaken []int               `json:"ports_taken,omitempty"`
 	CanUser    bool                `json:"can_user"`
 	Cleared    bool                `json:"cleared,omitempty"` // decommission is done: nothing of any copy is left here
-	Left       string              `json:"left,omitempty"`    // why decommission is not done
+	Left       string              `json:"left,omitempty"`    // what is left on the host and keeps its decommission from finishing
 	Voter      string              `json:"voter"`             // whether the host may become a Raft voter: auto or never
 	Kernel     string              `json:"kernel,omitempty"`  // boot id of the host's kernel; a lease is valid only within one boot
 	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // leases that the host gives back: nothing runs under them, or ever will
 	Wants      []string            `json:"wants,omitempty"`   // the floating addresses that the host holds, or would take over
 	Copies     []CopyReport        `json:"copies,omitempty"`
-	Freeze     string              `json:"freeze,omitempty"`     // digest of the host's freeze records
-	Freezes    [][]byte            `json:"freezes,omitempty"`    // the host's freeze records, sent only if the leader's digest differs
+	Freeze     string              `json:"freeze,omitempty"`     // hash of the pause and resume commands (freeze, thaw) that the host knows
+	Freezes    [][]byte            `json:"freezes,omitempty"`    // the signed freeze and thaw commands; sent only if the leader's hash differs
 	Stages     []topology.StageObs `json:"stages,omitempty"`     // state of the reflexes on this host that are in a staged rollout
 	Disk       string              `json:"disk,omitempty"`       // why the disk of the host takes no writes
 	Notes      []string            `json:"notes,omitempty"`      // why the host cannot work as it should
@@ -505,7 +521,7 @@ type Report struct {
 	Restic     bool                `json:"restic,omitempty"`     // restic is installed
 	Transfers  []TransferReport    `json:"transfers,omitempty"`  // progress of the data transfers to this host
 
-	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
+	Data []topology.CopyCheckpoint `json:"data,omitempty"` // version markers of the copies' data that the leader has yet to record
 
 	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // state of the mirrors that the host stores
 	Backups []topology.HomeBackup `json:"backups,omitempty"`
@@ -518,7 +534,7 @@ type Report struct {
 
 	Address *AddressReport `json:"address,omitempty"` // why the host cannot hold the ingress's address; null if it can
 
-	Trials []TrialReport `json:"trials,omitempty"` // requests to versions on trial, by app
+	Trials []TrialReport `json:"trials,omitempty"` // request and error counts for new app versions that a rollout is evaluating
 	// Failing lists the versions whose requests mostly fail at the ingress of the host.
 	Failing []FailingReport `json:"failing,omitempty"`
 
@@ -528,11 +544,11 @@ type Report struct {
 	Outliers []string `json:"outliers,omitempty"`
 
 	Cordon   Cordon `json:"cordon,omitzero"`
-	Starting bool   `json:"starting,omitempty"` // the agent has not run long enough to detect all troubles
+	Starting bool   `json:"starting,omitempty"` // the agent has not run long enough to detect all problems
 
-	KindedNotes []Note `json:"kinded_notes,omitempty"` // the same reasons as in Notes, each with its kind of trouble
+	KindedNotes []Note `json:"kinded_notes,omitempty"` // the same messages as in Notes, each with a machine-readable problem code
 
-	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // the reflexes that need an operator's attention
+	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // the self-healing rules on this host that need an operator's attention
 
 	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // host paths that the host's configuration allows copies to mount
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // state of the file system paths that the leader last asked about in ReportAck.Paths
@@ -545,14 +561,14 @@ type Report struct {
 	Reach   *reach.Result `json:"reach,omitempty"`   // other hosts' ports that this host cannot reach; null if the agent does not test them
 	Clock   int64         `json:"clock,omitempty"`   // the host's wall clock, in Unix milliseconds
 
-	// EveryMS is the interval that the host needs between reports. 0 means that it reports every two seconds, whatever the
-	// leader asks.
+	// EveryMS is the time between reports that the host proposes, in milliseconds. An overloaded host proposes a longer one.
+	// Zero means that the host reports every two seconds, whatever the leader asks for.
 	EveryMS int64  `json:"every_ms,omitempty"`
 	Vitals  Vitals `json:"vitals,omitzero"` // resource gauges; set only in a large mesh, where gossip rarely carries them
 
 	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // state of reboots and upgrades; null if the agent can do neither
 
-	Settings *topology.SettingsReport `json:"settings,omitempty"` // state of the settings from host blocks; null if the host accepts no host blocks
+	Settings *topology.SettingsReport `json:"settings,omitempty"` // which centrally declared settings are in effect; null if the host accepts none
 
 	Keys *KeysReport `json:"keys,omitempty"` // state of the host's certificate and gossip key; null if the agent rotates neither
 }
@@ -562,17 +578,17 @@ type Stored struct {
 	App   string `json:"app"`
 	Bytes int64  `json:"bytes"`
 	More  bool   `json:"more,omitempty"` // the measurement is incomplete, so Bytes is a lower bound
-	// Scratch is the size of the files that an image's copies wrote outside volumes, if that is large. ScratchDir is the
-	// directory with most of them.
+	// Scratch is the size of the files that the app's containers have written outside their volumes. It is set only if that
+	// size is large. ScratchDir is the directory that holds most of those files.
 	Scratch    int64  `json:"scratch,omitempty"`
 	ScratchDir string `json:"scratch_dir,omitempty"`
 	File       string `json:"file,omitempty"` // a writable file of the app that a copy has changed
 }
 
-// TransferReport is the progress of moving a copy's data to the host of a Report.
+// TransferReport is the progress of moving a copy's data between hosts, as reported by the receiving host.
 type TransferReport struct {
 	ID     uint64 `json:"id"`            // id of the topology.Transfer that this report is about
-	Synced bool   `json:"synced"`        // the data has been copied in full once, so the copy may be stopped for the final pass
+	Synced bool   `json:"synced"`        // the first full sync is done, so the app can be stopped for the final sync
 	Done   bool   `json:"done"`          // the final pass, begun after the host saw Transfer.Final, is complete and on disk
 	Bytes  int64  `json:"bytes"`         // bytes copied so far
 	Total  int64  `json:"total"`         // total bytes to copy
@@ -583,7 +599,8 @@ type TransferReport struct {
 type MoveRequest struct {
 	Host  string `json:"host"`
 	Empty bool   `json:"empty,omitempty"` // start the copy without its data, which stays on the old host
-	// Restore is for a copy whose host was removed. The copy waits on Host until its files have been put there.
+	// Restore, if true, means that the user will supply the data by hand, because the copy's old host was removed. The copy
+	// does not start on the new host until the files are there.
 	Restore bool `json:"restore,omitempty"`
 }
 
@@ -620,33 +637,36 @@ type LeaseResponse struct {
 	Leases []topology.LeaseRef `json:"leases"`
 }
 
-// Limits of a LoanRequest: MaxSettled for the entries in Settled, MaxLoanRules for those in For, and MaxLoanKey for the
-// bytes of Key.
+// Size limits of a request for budget tokens. They bound the lengths of LoanRequest.Settled, LoanRequest.For and
+// LoanRequest.Key, in that order.
 const (
 	MaxSettled   = 64
 	MaxLoanRules = 64
 	MaxLoanKey   = 48
 )
 
-// LoanRequest is the body of POST /v1/loan. A host borrows tokens from the mesh's budget of reflex actions, and reports
-// how many of its earlier tokens it has spent. With Tokens 0 it asks only for the leader's permit.
+// LoanRequest is the body of POST /v1/loan. The leader rate-limits automatic mesh-wide actions with a budget of tokens, one
+// per action. With this request, a host reserves tokens and reports how many of its earlier ones it has used. A request for
+// zero tokens only asks whether actions are currently allowed.
 type LoanRequest struct {
 	Host   string `json:"host"`
 	Boot   string `json:"boot"` // boot id of the host's kernel
 	Tokens int    `json:"tokens"`
-	Key    string `json:"key,omitempty"` // idempotency key: at most one loan is made for it
-	// For lists the reflexes that want to act. The leader lends no tokens unless one of them is in force on the host.
+	Key    string `json:"key,omitempty"` // idempotency key, so that a retry does not reserve tokens twice
+	// For identifies the reflex rules that need the tokens. The leader refuses the request unless at least one of those
+	// rules is active on the host.
 	For     []topology.RuleRef `json:"for,omitempty"`
 	Settled []SettledLoan      `json:"settled,omitempty"`
 }
 
-// SettledLoan identifies a finished loan of budget tokens, and says how many of them were spent.
+// SettledLoan closes a host's earlier reservation of rate-limit tokens, and says how many of them the host used.
 type SettledLoan struct {
 	ID    uint64 `json:"id"`
 	Spent int    `json:"spent"`
 }
 
-// LoanResponse lends budget tokens for TimeMS, counted from when the request was sent. If it lends none, Why is the reason.
+// LoanResponse grants a host rate-limit tokens, each good for one mesh-wide action. They expire TimeMS milliseconds after
+// the request was sent. A refusal has no tokens and gives a reason.
 type LoanResponse struct {
 	ID     uint64 `json:"id,omitempty"`
 	Tokens int    `json:"tokens,omitempty"`
@@ -655,48 +675,55 @@ type LoanResponse struct {
 	Hosts  int    `json:"hosts"` // number of hosts in the mesh, whether up or down
 }
 
-// ActNote is the Op of an action that the host performs itself, after the Raft log has recorded it.
+// ActNote is the ActRequest.Op that asks the leader only to record an action in the Raft log. The host then performs the
+// action itself.
 const ActNote = "note"
 
 // ActTake is the ActRequest.Op by which a host asks for permission to stop or restart one of its ready copies. The request's
 // fields App and N name the copy. The permission is needed for an app with update.min_ready.
 const ActTake = "take"
 
-// ActRequest is the body of POST /v1/act, by which a reflex asks the leader for a mesh-wide action. The action spends one
-// budget token that the host has borrowed; Loan is the id of that loan.
+// ActRequest is the body of POST /v1/act. A host sends it when a self-healing rule needs the leader to act, as by evicting a
+// copy. The action uses one rate-limit token that the host has reserved; the field Loan has the id of that reservation.
 type ActRequest struct {
 	Host string `json:"host"`
 	Loan uint64 `json:"loan"`
-	Op   string `json:"op"` // drain_self, evict, note or take
+	Op   string `json:"op"` // "drain_self", "evict", "note" (only record it) or "take" (let a ready copy stop)
 	App  string `json:"app,omitempty"`
 	N    *int   `json:"n,omitempty"` // for the action evict, the number of the only copy to evict
 	Rule string `json:"rule"`
-	// Stage identifies the version of a staged reflex, as in topology.RuleRef.
+	// Stage identifies the version of the rule while that rule is being rolled out gradually. See topology.RuleRef.
 	Stage uint64 `json:"stage,omitempty"`
 	Why   string `json:"why"`
-	// Chain lists the rules whose actions led to this one, ending with Rule. Cause is the
-	// id of the action's event.
+	// Chain traces how one rule's action triggered the next rule. It lists those rules in order, ending with the requesting
+	// one. Cause is the id of the event that records the requested action.
 	Chain string `json:"chain,omitempty"`
 	Cause string `json:"cause,omitempty"`
 }
 
-// ReportAck answers a Report. SliceIndex only signals new assignments; the host gets them
-// through its watch.
+// ReportAck is the leader's response to a Report. It has the Raft index of the host's latest assignments in SliceIndex, but
+// not the assignments themselves. The host fetches those separately.
 type ReportAck struct {
 	SliceIndex uint64 `json:"slice_index"`
-	Relayed    bool   `json:"relayed,omitempty"`   // the answering host forwarded the report to the leader
-	Clock      int64  `json:"clock,omitempty"`     // wall-clock time of most hosts, or else of the leader, in Unix milliseconds
-	TryAgain   bool   `json:"try_again,omitempty"` // retest the ports: other hosts cannot reach one that this host has reached
+	Relayed    bool   `json:"relayed,omitempty"` // the answering host forwarded the report to the leader
+	// Clock is the reference for detecting clock skew, in Unix milliseconds. It is the time on which a majority of hosts
+	// agree, or the leader's time if there is no majority.
+	Clock int64 `json:"clock,omitempty"`
+	// TryAgain asks the host to repeat its port checks. It has reported a port as reachable that other hosts cannot reach,
+	// so its result may be outdated.
+	TryAgain bool `json:"try_again,omitempty"`
 	// EveryMS is the time within which the leader expects the next report. If it is set, the leader also accepts ReportChanges.
 	EveryMS int64 `json:"every_ms,omitempty"`
 	// Holder is the IP address of another machine that reports with the same identity, and did so
 	// first. The leader has dropped this report.
 	Holder string `json:"holder,omitempty"`
 
-	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
-	Freezes [][]byte `json:"freezes,omitempty"` // the leader's freeze records, sent only if the host's digest differs
+	Freeze string `json:"freeze,omitempty"` // hash of the pause and resume commands (freeze, thaw) that the leader knows
+	// Freezes has the signed commands that pause or resume automatic actions. The leader sends them only if the host's
+	// report shows that the two are out of sync.
+	Freezes [][]byte `json:"freezes,omitempty"`
 
-	// Rounds asks the host to fetch a final sync round for some of the mirrors that it holds.
+	// Rounds asks the host to fetch a final update for some of the mirrors that it stores.
 	Rounds []topology.CopyRest `json:"rounds,omitempty"`
 
 	// Paths replaces the list of file system paths on which the host must report. Null leaves the list unchanged.
@@ -710,7 +737,7 @@ type ReportAck struct {
 	YieldAddress bool `json:"yield_address,omitempty"`
 
 	GossipStep uint64 `json:"gossip_step,omitempty"` // current step in the rotation of the gossip key; see topology.GossipRotation
-	MeshTime   int64  `json:"mesh_time,omitempty"`   // the time by which the leader checks certificates, in Unix milliseconds
+	MeshTime   int64  `json:"mesh_time,omitempty"`   // the current time that the leader uses to validate certificates, in Unix ms
 }
 
 // Duplicate is the body and the answer of POST /v1/duplicate, by which a host looks for
@@ -720,7 +747,7 @@ type Duplicate struct {
 	ID   string `json:"id"`             // host id in the sender's identity
 	Life string `json:"life"`           // a random id of this run of the agent
 	Addr string `json:"addr"`           // address of the sender's mesh port
-	Over bool   `json:"over,omitempty"` // the asking host now has an identity of its own
+	Over bool   `json:"over,omitempty"` // the conflict is over: the sender has re-enrolled with a new identity
 }
 
 // VoterRequest is the body of POST /v1/voter. The leader asks a host to start its Raft server, so that it can be added
@@ -741,21 +768,23 @@ type LogChunk struct {
 	Next   string `json:"next,omitempty"` // cursor to resume after this line, for ?after= of GET /v1/local/logs
 	Error  string `json:"error,omitempty"`
 
-	Time    time.Time `json:"time,omitzero"`     // when the output was written, to a tenth of a second
-	Start   int       `json:"start,omitempty"`   // which start of the copy wrote the output, counted from 1 within a placement
+	Time time.Time `json:"time,omitzero"` // when the output was written, to a tenth of a second
+	// Start numbers the process that wrote the output. It is 1 when the copy is first started on a host, and rises with each
+	// restart.
+	Start   int       `json:"start,omitempty"`
 	Version string    `json:"version,omitempty"` // app version of the process that wrote the output
 	Began   time.Time `json:"began,omitzero"`    // when the process that wrote the output started
 	Ended   time.Time `json:"ended,omitzero"`    // when that process ended; zero if it had not when the line was read
 	Exit    string    `json:"exit,omitempty"`    // how the process that wrote the output ended; see Run.Exit
 }
 
-// Run is an element of GET /v1/runs: one placement of a copy, whose output a host has. For a job, it is one run
-// including its retries.
+// Run is an element of GET /v1/runs. It describes one section of a copy's logs: from when the copy was scheduled on a host
+// until it ended, including restarts. For a job, that is one run with its retries.
 type Run struct {
 	Copy    string    `json:"copy"`
 	Host    string    `json:"host"`
 	Version string    `json:"version"`
-	Starts  int       `json:"starts"` // number of starts; 0 if only the mesh knows of the run, so its output cannot be selected
+	Starts  int       `json:"starts"` // how often the process was started; 0 if no host has logs of this run
 	Began   time.Time `json:"began"`
 	Ended   time.Time `json:"ended,omitzero"`
 	// Exit is how the last start ended: the exit code, the name of a signal, or stopped, fenced or

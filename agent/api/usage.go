@@ -5,7 +5,8 @@ package api
 type HostUsage struct {
 	Host   string      `json:"host"`
 	Copies []CopyUsage `json:"copies"` // resource use of each running copy
-	// Traffic is empty unless the ingress of the host answers. It then has an entry for each app with a route.
+	// Traffic has the request counts of the host's ingress, with an entry for each routed app. It is empty if the host has
+	// no ingress, or the ingress does not respond.
 	Traffic []Traffic `json:"traffic,omitempty"`
 }
 

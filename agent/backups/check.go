@@ -72,9 +72,9 @@ func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.
 	return repo.Prune(ctx)
 }
 
-// checkLastBackups returns an error if a recent backup is missing from list. Each copy must have its last reported backup,
-// or a later one that is not dated in the future. If the mesh's state was backed up to the target, list must have such a
-// backup too.
+// checkLastBackups returns an error if backups have vanished from the repository. For each copy, the snapshots must include
+// the last backup that its host reported, or a newer one. A newer one does not count if it is dated in the future. If the
+// mesh's own state was ever backed up here, at least one snapshot of it must exist.
 func checkLastBackups(state *topology.State, target string, reported map[topology.CopyKey]time.Time, list []restic.Snapshot, now time.Time) error {
 	saved := map[string][]time.Time{}
 	for _, s := range list {

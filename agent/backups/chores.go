@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// A scheduled chore tries a locked repository again every lockRetry, and fails after lockTimeout. A running backup holds
-	// a lock, and the lock of a dead host expires after 30 minutes.
+	// If the repository is locked, a scheduled maintenance task retries every lockRetry and fails after lockTimeout. The
+	// timeout is long because a running backup holds a lock, and a dead host's lock takes 30 minutes to expire.
 	lockRetry   = time.Minute
 	lockTimeout = time.Hour
 	// clockCheck bounds a wait for a scheduled time, because the wall clock may be changed meanwhile.
 	clockCheck = 10 * time.Minute
 )
 
-// Lead runs the chores of all backup targets for one term as leader, which ends with ctx.
+// Lead runs the maintenance tasks of all backup targets while this host is the leader. The caller cancels ctx when
+// leadership ends.
 func (k *Keeper) Lead(ctx context.Context, node *consensus.Node) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -64,9 +65,12 @@ func (k *Keeper) syncWorkers(ctx context.Context, node *consensus.Node, state *t
 	}
 }
 
-// Chores returns the state of the chores of all targets.
+// Chores returns the status of the maintenance tasks of all backup repositories: integrity checks, and backups of the mesh's
+// state.
 func (k *Keeper) Chores() (list []api.BackupChore) {
-	k.mu.Lock() // lock before reading the state, so that it has the record of a chore that just ended
+	// Take the lock before reading the Raft state. Otherwise a task that is just finishing could appear as not running, but
+	// without its result.
+	k.mu.Lock()
 	defer k.mu.Unlock()
 	node := k.cfg.Raft.Node()
 	if node == nil {
@@ -82,7 +86,8 @@ func (k *Keeper) Chores() (list []api.BackupChore) {
 	return list
 }
 
-// choreRequest is the kind of chore that a user has requested. A later constant includes the earlier ones.
+// choreRequest says what a user has asked the leader to do with a backup repository. If several requests are queued, the
+// highest value wins.
 type choreRequest int
 
 const (
@@ -92,8 +97,8 @@ const (
 	renew // accept whichever repository is at the target's location, or initialise one
 )
 
-// Check requests a check of a target, and returns the state of that chore from before the request. The chore is Running
-// until its outcome is recorded, or until this host is no longer the leader.
+// Check queues an integrity check of a backup repository, and does not wait for it. It returns the task's status, with the
+// results of the previous run. The task shows as running until its result is recorded or this host loses leadership.
 func (k *Keeper) Check(state *topology.State, target string) (api.BackupChore, error) {
 	return k.requestCheck(state, "check", target, runNow)
 }
@@ -125,17 +130,17 @@ func (k *Keeper) requestCheck(state *topology.State, verb, target string, r chor
 	return before, nil
 }
 
-// targetWorker does the chores of one repository, one at a time.
+// targetWorker runs the maintenance tasks of one backup repository, one at a time.
 type targetWorker struct {
 	k                  *Keeper
 	node               *consensus.Node
 	target, repository string
 	cancel             context.CancelFunc
-	wake               chan struct{} // signalled when a chore is requested; capacity 1
+	wake               chan struct{} // signalled when a user requests a check or a backup; capacity 1
 	changes            meshChangeTracker
 	locked             repositoryLockWaits
 
-	// Guarded by k.mu:
+	// Guarded by manager.mu:
 	running    topology.ChoreKind
 	lastReport api.CheckReport
 }
@@ -144,7 +149,9 @@ func (w *targetWorker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		state := w.node.State()
 		t, _ := state.BackupTarget(w.target)
-		if t.Spec.Repository != w.repository { // the target was changed or removed; syncWorkers stops this worker unless that is undone
+		// This worker's repository is no longer declared. Wait for syncWorkers to stop the worker. Do not exit: the change
+		// may be reverted before syncWorkers sees it.
+		if t.Spec.Repository != w.repository {
 			w.wait(ctx, w.node.Changed(state.Revision()), clockCheck)
 			continue
 		}
@@ -172,7 +179,7 @@ func (w *targetWorker) run(ctx context.Context) {
 	}
 }
 
-// beginChore marks the chore that should run now as running, and returns its kind, or "" if none is due.
+// beginChore marks the maintenance task that should run now as running. It returns the task's kind, or "" if none is due.
 func (w *targetWorker) beginChore(next api.BackupChore, now time.Time) (_ topology.ChoreKind, requested choreRequest) {
 	w.k.mu.Lock()
 	defer w.k.mu.Unlock()
@@ -204,7 +211,8 @@ func (w *targetWorker) wait(ctx context.Context, changed <-chan struct{}, limit 
 	}
 }
 
-// runChore runs one chore. With an empty kind, it only records the id of the repository.
+// runChore runs one maintenance task: a repository check or a backup of the mesh's state. With an empty kind, it only
+// records the repository's id.
 func (w *targetWorker) runChore(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested choreRequest) error {
 	repo, err := w.k.openRepository(ctx, w.node.State(), t)
 	if err == nil {
@@ -216,7 +224,9 @@ func (w *targetWorker) runChore(ctx context.Context, t topology.BackupTarget, ki
 	case kind == topology.ChoreMesh:
 		return w.saveMesh(ctx, t, repo)
 	case requested == unrequested && t.Check.Done == 0, requested == renew && repo.Known.ID != t.RepositoryID:
-		_, err := repo.Snapshots(ctx) // just list the snapshots: a check's lock would block the first backups or restores
+		// The repository was just added, so backups or restores are probably about to start. A full restic check would lock
+		// them out. Only test that the snapshots can be listed.
+		_, err := repo.Snapshots(ctx)
 		return err
 	}
 	if requested == readAll {
@@ -225,7 +235,7 @@ func (w *targetWorker) runChore(ctx context.Context, t topology.BackupTarget, ki
 	return w.checkAndPruneRepository(ctx, repo, t.Check.Count%checkParts+1, checkParts)
 }
 
-// recordOutcome commits the outcome of a chore to the mesh's state, unless the worker has been stopped meanwhile.
+// recordOutcome commits the result of a maintenance task to the Raft log, unless the worker has been stopped meanwhile.
 func (w *targetWorker) recordOutcome(ctx context.Context, kind topology.ChoreKind, failure error) {
 	if ctx.Err() != nil {
 		return
@@ -241,13 +251,13 @@ func (w *targetWorker) recordOutcome(ctx context.Context, kind topology.ChoreKin
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}
-	if err != nil && ctx.Err() == nil { // the chore stays due, so pause before it runs again
+	if err != nil && ctx.Err() == nil { // without a recorded result the task would run again at once, so pause first
 		w.k.cfg.Logger.Warn("record a chore of a backup target", "target", w.target, "chore", kind, "error", err)
 		sleep.For(ctx, firstRetry)
 	}
 }
 
-// filterChoresByTarget returns the chores in all that belong to a target.
+// filterChoresByTarget returns the maintenance tasks that belong to the named backup target.
 func filterChoresByTarget(all []api.BackupChore, target string) []api.BackupChore {
 	return slices.DeleteFunc(slices.Clone(all), func(c api.BackupChore) bool { return c.Target != target })
 }

@@ -18,8 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// ListFiles writes one JSON line with an api.BackupFile for each entry at and below a path of a backup. typed is the path as
-// the user gave it.
+// ListFiles lists a backup's files at and below the path that the user gave. It writes one api.BackupFile per line, as JSON.
 func (k *Keeper) ListFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, w io.Writer) error {
 	lines := json.NewEncoder(w)
 	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
@@ -34,8 +33,7 @@ func (k *Keeper) ListFiles(ctx context.Context, state *topology.State, b api.Bac
 	})
 }
 
-// PackFiles writes the file or directory at a path of a backup to w, in the format of filecopy.Pack. typed is the path as
-// the user gave it.
+// PackFiles extracts a file or directory from a backup, and writes it to w in the tar format of filecopy.Pack.
 func (k *Keeper) PackFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, w io.Writer) error {
 	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
 		var top restic.File
@@ -77,8 +75,8 @@ func (k *Keeper) readFiles(ctx context.Context, state *topology.State, b api.Bac
 	return err
 }
 
-// pathInsideBackup converts a path as ganglion cp takes it to the path inside a backup. app is the zero value if the app was
-// deleted.
+// pathInsideBackup converts a user's path to the path at which the backup stores the file. The user's path is either
+// VOLUME/PATH or an absolute path as the app sees it. For a deleted app, pass a zero intent.App.
 func pathInsideBackup(app intent.App, b api.Backup, typed string) (stored string, ok bool) {
 	if typed == "" {
 		return "", true
@@ -103,16 +101,16 @@ func pathInsideBackup(app intent.App, b api.Backup, typed string) (stored string
 	return path.Join(dir, below), volume != "." && volume != ".."
 }
 
-// userVisiblePath converts a path inside a backup to the path that users see; it is the inverse of pathInsideBackup. The source records
-// that ganglion keeps next to volumes are not shown.
+// userVisiblePath converts a path inside a backup to the form that users type. It is the inverse of pathInsideBackup. It
+// returns false for ganglion's own metadata files, which are hidden from users.
 func userVisiblePath(stored string) (name string, shown bool) {
 	name = strings.TrimPrefix(stored, workload.VolumesDir+"/")
 	record := !strings.Contains(name, "/") && strings.HasSuffix(name, workload.SourceRecord)
 	return name, stored != workload.VolumesDir && !record
 }
 
-// writeTar writes a backup's file or directory, given as top, to w as a tar stream under the given name. The callback dump
-// supplies the content of a file, or the entries of a directory as a tar stream.
+// writeTar writes one file or directory of a backup to w as a tar stream, under the given name. It gets the data from
+// writeContent, which must produce the raw bytes of a file, or a tar stream for a directory.
 func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) error) error {
 	out := tar.NewWriter(w)
 	first := &tar.Header{Name: name, Typeflag: tar.TypeReg, Size: top.Size, Mode: int64(top.Mode.Perm()), ModTime: top.Modified}
@@ -140,7 +138,9 @@ func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) er
 	}()
 	err := copyTarEntriesRenamed(tar.NewReader(entries), out, top.Path, name)
 	if err == nil {
-		_, err = io.Copy(io.Discard, entries) // restic ends the archive even after an error, so wait for its result
+		// Read on until restic exits. It writes a valid tar trailer even when it fails, so only its exit status shows
+		// whether the archive is complete.
+		_, err = io.Copy(io.Discard, entries)
 	}
 	entries.Close()
 	if <-dumped; err != nil { // any error of the dump callback has reached err through the pipe
@@ -149,7 +149,7 @@ func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) er
 	return out.Close()
 }
 
-// copyTarEntriesRenamed copies the tar entries below one directory (from) to out, and renames them to lie below another (to).
+// copyTarEntriesRenamed copies the tar entries below oldDir, and renames them to lie below newDir.
 func copyTarEntriesRenamed(in *tar.Reader, out *tar.Writer, from, to string) error {
 	for {
 		h, err := in.Next()

@@ -13,14 +13,15 @@ func expectedRepository(target, id string) *restic.Known {
 	return &restic.Known{ID: id, Renew: "ganglion backup init " + target}
 }
 
-// needsRepositoryID reports whether a target has a healthy repository whose id is not recorded, and could be recorded now. That
-// happens if an earlier release has opened the repository.
+// needsRepositoryID reports whether the id of a target's repository should be recorded now. Earlier releases did not record
+// it. It is filled in once the repository is healthy and the mesh's feature level supports it.
 func needsRepositoryID(state *topology.State, t topology.BackupTarget) bool {
 	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.Level() >= topology.LineageLevel
 }
 
-// ensureRepositoryID records the id of the repository at a target's location, unless the target has one already. A missing repository
-// is initialised only for a new target, or if renew is set; at any other time it counts as lost.
+// ensureRepositoryID records the id of a target's restic repository, so that a lost or swapped repository is noticed later.
+// For a new target, it first creates the repository if necessary. For a known target, a missing repository is an error. With
+// reinit, a known target is treated like a new one.
 func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.BackupTarget, repo restic.Repository, renew bool) (restic.Repository, error) {
 	if t.RepositoryID != "" && !renew {
 		return repo, nil

@@ -40,8 +40,8 @@ type Config struct {
 	Logger     *slog.Logger
 }
 
-// Keeper does the leader's work on backup targets: it runs their chores, and lists and reads their backups. Its methods are
-// safe for concurrent use.
+// Keeper maintains the backup repositories while this host is the leader: it checks them, prunes old backups, and backs up
+// the mesh's state. It also lists and reads backups. Its methods are safe for concurrent use.
 type Keeper struct {
 	cfg    Config
 	lists  chan struct{} // semaphore that limits concurrent listings of repositories
@@ -54,7 +54,8 @@ type Keeper struct {
 	meshRequests map[string]bool          // targets with a requested backup of the mesh that has not begun yet
 }
 
-// New returns a Keeper, which runs no chore before Lead. It empties StagingDir, where a crash may have left the mesh's keys.
+// New returns a Keeper. Background work starts only when Keeper.Lead is called. New deletes the staging directory, where a
+// crash may have left the mesh's keys.
 func New(cfg Config) *Keeper {
 	if err := os.RemoveAll(cfg.StagingDir); err != nil {
 		cfg.Logger.Warn("remove an unfinished backup of the mesh", "error", err)

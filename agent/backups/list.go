@@ -85,7 +85,9 @@ func selectBackups(state *topology.State, target string, list []restic.Snapshot,
 		switch {
 		case q.Of != "" && b.Copy != q.Of && !strings.HasPrefix(b.Copy, q.Of+"/"):
 		case list[i].Mesh == q.Mesh:
-			b.Expired, b.Foreign = removes[b.ID], b.Foreign && q.Mesh == state.MeshName() // Foreign is redundant if the query names another mesh
+			// Flag a backup as coming from another mesh only if the user asked for this mesh's backups. Otherwise every
+			// result would have that flag.
+			b.Expired, b.Foreign = removes[b.ID], b.Foreign && q.Mesh == state.MeshName()
 			backups = append(backups, b)
 		default:
 			others = append(others, list[i].Mesh)
@@ -109,9 +111,8 @@ func snapshotsToBackups(state *topology.State, target string, list []restic.Snap
 	return backups
 }
 
-// Last returns the snapshot that a restore of a copy would use. present is the lineage of the copy's current data. Snapshots
-// that are known to be of unrelated data are skipped. So are those made by a mesh other than meshID, unless the current data
-// descends from them.
+// Last returns the snapshot that a restore of a copy would use, given the history of the copy's current data. It skips
+// snapshots of unrelated data. It also skips snapshots made by other meshes, unless the current data derives from them.
 func Last(list []restic.Snapshot, of restic.Subject, meshID string, present topology.Lineage) (restic.Snapshot, bool) {
 	own := slices.DeleteFunc(slices.Clone(list), func(s restic.Snapshot) bool {
 		saved := topology.Lineage(s.Lineage)

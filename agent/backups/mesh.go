@@ -20,8 +20,8 @@ import (
 // fetchTimeout is how long a backup of the mesh waits, in total, for the packages that the leader lacks.
 const fetchTimeout = 30 * time.Minute
 
-// backUpMesh backs up the mesh's snapshot and the packages in use. A missing package fails the chore, but only after
-// everything else is in the repository.
+// backUpMesh backs up the mesh's state and the packages in use. If a package cannot be fetched, it backs up everything else
+// and then returns an error.
 func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra bool) error {
 	b, err := k.cfg.Snapshot(ctx)
 	if err != nil {
@@ -75,8 +75,8 @@ func (k *Keeper) stageSnapshot(b topology.Backup) (dir string, err error) {
 	return dir, os.Mkdir(filepath.Join(dir, restic.MeshPackages), 0o700)
 }
 
-// packagesInUse returns the packages of apps, named images and live programs, without those that only
-// a user's rollback can need.
+// packagesInUse returns the packages that a backup of the mesh must contain: those of apps, pushed images and user programs
+// that run on the leader. It leaves out old versions that only a manual rollback would need.
 func packagesInUse(state *topology.State) map[artifact.Digest]topology.Package {
 	all := state.StandingPackages()
 	for _, app := range state.Apps() {

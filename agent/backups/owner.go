@@ -29,10 +29,11 @@ func isFromUnrelatedMesh(state *topology.State, s restic.Snapshot) bool {
 	return s.MeshID != "" && s.MeshID != state.MeshID() && !former
 }
 
-// ownSnapshots returns the snapshots of one series that certainly belong to this mesh.
+// ownSnapshots filters out the snapshots that another mesh may have made in the same repository. All given snapshots must be
+// backups of the same data.
 //
-// Snapshots made by earlier releases have no mesh id. They count as this mesh's only if its data descends from all of them,
-// and no other mesh has a snapshot in the series.
+// Snapshots from earlier releases do not say which mesh made them. They count as this mesh's only under two conditions. Each
+// must be an earlier state of this mesh's data, and none of the given snapshots may carry another mesh's id.
 func ownSnapshots(state *topology.State, own map[string]bool, series []restic.Snapshot) []restic.Snapshot {
 	tagged := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.MeshID == "" || !own[s.MeshID] })
 	lines := []topology.Lineage{currentDataLineage(state, series[0].Name).Whole()}
@@ -52,8 +53,7 @@ func ownSnapshots(state *topology.State, own map[string]bool, series []restic.Sn
 	return series
 }
 
-// currentDataLineage returns the lineage of the current data of the copy that subject names, or "" if this mesh has no such
-// copy.
+// currentDataLineage returns the data history of a copy such as "db/0", or "" if this mesh has no such copy.
 func currentDataLineage(state *topology.State, subject string) topology.Lineage {
 	var key topology.CopyKey
 	if key.UnmarshalText([]byte(subject)) != nil {

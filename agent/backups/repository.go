@@ -1,5 +1,5 @@
-// Package backups opens the repositories of backup targets, and does the leader's chores on them:
-// it removes old backups, checks each repository, and backs up the mesh's own snapshot.
+// Package backups opens the restic repositories of backup targets. On the leader it also maintains them: it checks each
+// repository, removes old backups, and backs up the mesh's own state.
 package backups
 
 import (
@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// Repository returns the restic repository of a backup target. The callback secret returns the value of each secret that the
-// target names.
+// Repository builds the restic configuration for a backup target. It calls readSecret for the target's password and storage
+// credentials.
 func Repository(o topology.TargetOrder, secret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
 	values := map[string]string{}
 	for _, ref := range o.Secrets {

@@ -12,12 +12,12 @@ import (
 // seriesKey identifies a group of snapshots to which one retention policy applies.
 type seriesKey struct {
 	restic.Subject
-	origin uint64 // origin of the lineage, which identifies the data that was backed up
+	origin uint64 // id of the backed-up data; it changes when the copy starts over with empty data
 	extra  bool
 }
 
-// expiredSnapshots returns the snapshots in a target that this mesh's retention policies no longer keep, oldest first. The
-// snapshots of a copy or mesh that is not declared to be backed up to the target never expire.
+// expiredSnapshots returns the snapshots that this mesh's retention policies no longer keep, oldest first. Snapshots without
+// a policy never expire. That is the case if their app was deleted, or now backs up to another target.
 func expiredSnapshots(state *topology.State, target string, list []restic.Snapshot, now time.Time) (out []restic.Snapshot) {
 	all := map[seriesKey][]restic.Snapshot{}
 	for _, s := range list {
@@ -37,8 +37,9 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 	return out
 }
 
-// expiredInSeries returns the snapshots of a series that the retention policy does not keep. The last snapshot of each fork
-// of the lineage stays, whatever its time. A snapshot that is dated in the future stays too, and displaces no other.
+// expiredInSeries applies a retention policy to snapshots of the same data, and returns those to delete. A restore of an old
+// backup makes the data's history branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
+// are also kept, and do not count against the policy.
 func expiredInSeries(state *topology.State, keep restic.Keep, series []restic.Snapshot, now time.Time) []restic.Snapshot {
 	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
 	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", series), horizon) {
@@ -48,7 +49,8 @@ func expiredInSeries(state *topology.State, keep restic.Keep, series []restic.Sn
 	return slices.DeleteFunc(keep.Expired(dated), func(s restic.Snapshot) bool { return stays[s.ID] })
 }
 
-// retentionPolicyOf returns the retention policy that is declared for a subject in a target, or the zero Keep, which keeps all.
+// retentionPolicyOf returns the retention policy for the backups of a copy, or of the mesh's state, in the given target. If
+// none is declared, it returns the zero policy, which deletes nothing.
 func retentionPolicyOf(state *topology.State, target string, s restic.Subject) restic.Keep {
 	t, _ := state.BackupTarget(target)
 	var key topology.CopyKey

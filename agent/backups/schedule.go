@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// The wait after a failed chore doubles from firstRetry to longestRetry.
+	// The wait after a failed maintenance task doubles from firstRetry to longestRetry.
 	firstRetry   = time.Minute
 	longestRetry = 4 * time.Hour
-	// lateAfter is how long after its scheduled time an unfinished chore counts as late.
+	// lateAfter is how long after its scheduled time an unfinished maintenance task is reported as overdue.
 	lateAfter = 6 * time.Hour
 	// never is the wait that is used if a schedule has no next time.
 	never = 5 * 365 * 24 * time.Hour
 )
 
-// choresOf returns the state of a target's chores, the check first.
+// choresOf returns the status of a target's maintenance tasks. The first entry is the repository check. The second, if
+// configured, is the backup of the mesh's state.
 func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 	for _, kind := range []topology.ChoreKind{topology.ChoreCheck, topology.ChoreMesh} {
 		c, schedule, ok := t.Chore(kind)
@@ -44,7 +45,7 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 	return list
 }
 
-// nextRunTime returns the time at which a chore runs next. It is in the past if the chore is overdue.
+// nextRunTime returns when a maintenance task should next run. The time is in the past if the task is overdue.
 func nextRunTime(c topology.Chore, schedule string, now time.Time) time.Time {
 	tried := fromUnix(c.Tried)
 	switch {
@@ -52,18 +53,20 @@ func nextRunTime(c topology.Chore, schedule string, now time.Time) time.Time {
 		return now
 	case c.Why == "":
 		return nextScheduled(schedule, tried)
-	case c.Failures == 0: // the target or a secret has changed since the failure
+	// The last run failed, but a change of the target or its secrets has reset the failure count. The change may be the fix,
+	// so retry at once.
+	case c.Failures == 0:
 		return tried
 	}
 	retry := tried.Add(min(firstRetry<<min(c.Failures-1, 10), longestRetry))
 	return slices.MinFunc([]time.Time{retry, nextScheduled(schedule, tried)}, time.Time.Compare)
 }
 
-// repositoryLockWaits records the chores that have found the repository locked. Each kind waits separately: a running backup's lock
-// blocks a check, but not a backup of the mesh.
+// repositoryLockWaits tracks which maintenance tasks are waiting for a restic lock. Each kind of task waits separately,
+// because a check needs an exclusive lock and a backup only a shared one.
 type repositoryLockWaits map[topology.ChoreKind]struct{ since, retry time.Time }
 
-// postpone schedules another try of a chore that found the repository locked. It reports false once the chore has waited for
+// postpone schedules a retry of a task that found the repository locked. It returns false once the task has waited for
 // lockTimeout.
 func (l repositoryLockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
 	wait := l[kind]
@@ -75,8 +78,8 @@ func (l repositoryLockWaits) postpone(kind topology.ChoreKind, now time.Time) bo
 	return now.Sub(wait.since) < lockTimeout
 }
 
-// delayUntilLockRetry postpones the time at until the chore's next retry, if the chore is waiting for a locked repository. A zero time is
-// returned unchanged.
+// delayUntilLockRetry returns when a task may run: at its due time, or at its next retry of a locked repository if that is
+// later. A zero due time stays zero.
 func (l repositoryLockWaits) delayUntilLockRetry(kind topology.ChoreKind, at time.Time) time.Time {
 	if retry := l[kind].retry; !at.IsZero() && retry.After(at) {
 		return retry
@@ -84,7 +87,7 @@ func (l repositoryLockWaits) delayUntilLockRetry(kind topology.ChoreKind, at tim
 	return at
 }
 
-// nextChore returns the chore of a target that is due first.
+// nextChore returns whichever of a target's maintenance tasks has the earliest next run.
 func nextChore(t topology.BackupTarget, locked repositoryLockWaits, now time.Time) api.BackupChore {
 	list := choresOf(t, now)
 	for i, c := range list {

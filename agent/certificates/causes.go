@@ -27,8 +27,8 @@ var challengePath = lazyregexp.New(`/\.well-known/acme-challenge/[\w-]+`)
 // unpauseLink matches the URL at which a person can make Let's Encrypt accept paused orders again.
 var unpauseLink = lazyregexp.New(`https://[\w./-]+/unpause\?[\w.=&%-]+`)
 
-// explainOrderError turns the error of an order for a name into a cause with a remedy. limit is the CA's Retry-After time,
-// or zero.
+// explainOrderError turns the error of a certificate order into a cause with a remedy. retryAfter is the time from the CA's
+// Retry-After header, or zero.
 func explainOrderError(err error, name string, spec intent.Ingress, limit time.Time) attemptFailure {
 	f, authority := attemptFailure{notBefore: limit}, spec.Authority
 	if u, err := url.Parse(authority); err == nil {

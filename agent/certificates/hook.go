@@ -20,8 +20,8 @@ import (
 
 const (
 	hookTimeout = time.Minute // timeout of one run of the DNS hook
-	// cancelledCleanupTimeout bounds the DNS hook's cleanup after a cancelled order, because that delays the end of a
-	// leader's term.
+	// cancelledCleanupTimeout limits how long the DNS hook may take to remove its TXT record after an order is cancelled. It
+	// is short because a leader that steps down waits for this cleanup.
 	cancelledCleanupTimeout = 2 * time.Second
 	maxHookOutput           = 64 << 10
 )

@@ -1,8 +1,8 @@
 // Package certificates gets and renews the TLS certificates of routes: from an ACME certificate authority (CA), from the
 // mesh's own CA, or from a user's secret. A "pair" is a certificate chain with its private key.
 //
-// The package runs only on the leader, so one order serves all hosts. Outcomes and retry times are in the Raft log, so the
-// next leader continues. schedule.go makes the decisions, and the other files carry them out.
+// Only the leader requests certificates, so each is requested once for all hosts. Results and retry times are stored in the
+// Raft log, which lets a new leader pick up the work. schedule.go makes the decisions, and the other files carry them out.
 package certificates
 
 import (
@@ -29,10 +29,11 @@ import (
 const (
 	// maxConcurrentJobs bounds the jobs that talk to the ACME CA at the same time.
 	maxConcurrentJobs = 8
-	// maxLocalBatch bounds how many certificates one step issues from the mesh's CA or checks in secrets.
+	// maxLocalBatch limits how many non-ACME certificates are handled in one pass. These are either signed by the mesh's own
+	// CA or supplied by the user.
 	maxLocalBatch = 100
-	// commitInterval is the minimum time between two Raft commands while names wait for their orders. Outcomes are batched,
-	// because each command makes every ingress host store all certificates.
+	// commitInterval is the minimum time between two Raft commits while more ACME requests are queued. Results are batched
+	// because every commit makes each ingress host store all certificates again.
 	commitInterval = 2 * time.Second
 	// maxClockWait bounds a wait for a wall-clock time, because the clock may be changed meanwhile.
 	maxClockWait = 10 * time.Minute
@@ -60,7 +61,7 @@ type Ingress struct {
 	Ready bool // whether the ingress was ready in the host's last report
 }
 
-// Config configures Lead. Every field is required.
+// Config holds the dependencies of certificate issuance and renewal. Every field is required.
 type Config struct {
 	Host      string
 	Vault     Vault
@@ -88,7 +89,7 @@ type manager struct {
 	running        sync.WaitGroup
 }
 
-// job is a running order, or a running request for a renewal time.
+// job is an ACME request in progress. It either obtains a certificate or asks when to renew one.
 type job struct {
 	issuer string
 	cancel context.CancelFunc
@@ -146,8 +147,9 @@ func (m *manager) collectOutcome(o certificateJobResult) {
 	}
 }
 
-// step commits pending outcomes or new keys if there are any, and otherwise starts the attempts and rollouts that are due.
-// It returns the time of the next step.
+// step makes one pass of certificate management, and returns when to run the next. It first commits the results of finished
+// requests, or creates a missing account or CA key. If neither is needed, it requests the certificates that are due, and
+// rolls out renewed ones to the apps that use them.
 func (m *manager) step(ctx context.Context, state *topology.State) (next time.Time, _ error) {
 	needs, now := neededCertificates(state), time.Now()
 	m.dropObsoleteJobs(needs)
@@ -175,7 +177,9 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		c, _ := topology.CertificateOf(state, n.name)
 		at := nextAttempt(n, c, lost(c.Pair), now)
 		switch good := n.source == fromACME && n.isMetBy(c) && !lost(c.Pair) && c.Renew > now.Unix(); {
-		case good && c.Failure.Why != "": // the certificate is good: clear the failure, which concerned another issuer
+		// The certificate is valid and not due for renewal, so the recorded failure is obsolete. This happens when a user
+		// tries another issuer and then switches back. Clear the failure.
+		case good && c.Failure.Why != "":
 			m.outcomes[n.name], at = certificateJobResult{neededCertificate: n, at: now}, now
 		case good:
 			if ask := m.pollRenewalInfo(ctx, state, n, c, now); ask.Before(at) {

@@ -125,8 +125,8 @@ func checkIssuedCertificate(n neededCertificate, pair []byte, now time.Time) cer
 	return certificateJobResult{neededCertificate: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter)}
 }
 
-// checkUserCertificate checks the certificate and key in a user's secret, and returns the outcome. A certificate that expires
-// soon is used, but also gives a failure as a warning.
+// checkUserCertificate validates a certificate and key that a user has supplied in a secret. A certificate close to expiry
+// is accepted. Its result then also has the failure field set, which is how the user gets warned.
 func checkUserCertificate(n neededCertificate, pair []byte, now time.Time) certificateJobResult {
 	o := certificateJobResult{neededCertificate: n}
 	fail := func(until time.Time, format string, args ...any) certificateJobResult {

@@ -21,7 +21,7 @@ const (
 	maxRetryAfter = 7 * 24 * time.Hour
 	// renewalInfoInterval is how often the CA is asked when to renew a certificate (ARI, RFC 9773).
 	renewalInfoInterval = 6 * time.Hour
-	// warnBefore is how long before it expires a user's certificate is reported as a trouble.
+	// warnBefore is how far in advance the mesh warns that a user-supplied certificate will expire.
 	warnBefore = 14 * 24 * time.Hour
 )
 
@@ -96,8 +96,8 @@ func (n neededCertificate) isMetBy(c topology.Certificate) bool {
 	return c.Issuer == n.issuer && (n.source != fromSecret || c.Pair == n.secret)
 }
 
-// nextAttempt returns when the next attempt for a name should begin; the zero time means at once. lost says that no voter
-// can decrypt the current certificate's key.
+// nextAttempt returns when to next request a certificate for a DNS name; the zero time means now. Set keyLost if no voter
+// can decrypt the current certificate's private key.
 func nextAttempt(n neededCertificate, c topology.Certificate, lost bool, now time.Time) time.Time {
 	switch f := c.Failure; {
 	case f.Settings == n.settings && time.Unix(f.Retry, 0).Sub(now) <= maxRetryAfter: // a retry time further ahead means that the clock was set back
@@ -118,8 +118,8 @@ func advisedRenewalTime(start, end, from, until time.Time) time.Time {
 	return slices.MinFunc([]time.Time{start.Add(end.Sub(start) / 2), until.Add(-until.Sub(from) / 6)}, time.Time.Compare)
 }
 
-// renewalInfoPeriod returns the time between two renewal information requests for a certificate. No certificate is renewed
-// sooner than that.
+// renewalInfoPeriod returns how often to ask the CA when a certificate should be renewed. It is also the minimum time
+// between obtaining a certificate and renewing it.
 func renewalInfoPeriod(c topology.Certificate) time.Duration {
 	return max(min(renewalInfoInterval, time.Duration(c.Until-c.From)*time.Second/16), time.Second)
 }
@@ -131,8 +131,8 @@ func nextRenewalInfoTime(c topology.Certificate, last time.Time) time.Time {
 	return from.Add((max(last.Sub(from), 0)/step + 1) * step)
 }
 
-// backoff returns the delay after a failure. Let's Encrypt allows five failed validations of a name per hour, and blocks a
-// name that keeps failing more than once a day.
+// backoff returns the retry delay after a failure. Failed validations get longer delays, because of Let's Encrypt's limits.
+// It allows five per hour for each name. It also eventually blocks a name whose long-term rate exceeds one failure per day.
 func backoff(f topology.CertificateFailure, validated bool) time.Duration {
 	switch {
 	case !validated:
@@ -145,8 +145,10 @@ func backoff(f topology.CertificateFailure, validated bool) time.Duration {
 
 // attemptFailure is the outcome of an attempt that brought no certificate.
 type attemptFailure struct {
-	why         string
-	link        string    // URL that a person must open to unpause orders; too long for the field why
+	why string
+	// link is set if Let's Encrypt has suspended issuance for the name. A person must open this URL to resume it. The URL is
+	// too long to include in the failure message.
+	link        string
 	validations int       // number of validations that failed at the CA
 	notBefore   time.Time // the earliest time at which another attempt makes sense
 }

@@ -21,9 +21,9 @@ type pendingAction struct {
 
 var errCopyGone = errors.New("the copy is no longer kept on this host")
 
-// Restart restarts a copy for the reason why, regardless of back-off. It returns nil once the copy runs again. If revives is
-// set, only an exited copy is restarted. A copy that should not run is not started. The restart may have to wait for the
-// copy's runner, so precheck is called just before it, and can veto it.
+// Restart restarts a copy now, ignoring any back-off, and returns nil once it runs again. It never starts a copy that is
+// meant to be stopped. With onlyIfExited, a running copy is left alone. The request may be queued for a while, so precheck
+// is called at the last moment and can cancel it.
 func (m *Manager) Restart(ctx context.Context, id workload.CopyID, why string, revives bool, precheck func() error) error {
 	return m.submitAction(ctx, id, pendingAction{why: why, revives: revives, precheck: precheck})
 }
@@ -56,7 +56,8 @@ func (m *Manager) submitAction(ctx context.Context, id workload.CopyID, a pendin
 	}
 }
 
-// runActions runs the pending restarts and signals. If it stepped the supervisor, it returns the time of the next step.
+// runActions carries out the queued restarts and signals. A restart advances the supervisor's state machine. In that case it
+// returns true, and the time at which the supervisor must run next.
 func (r *runner) runActions(ctx context.Context) (wake time.Time, stepped bool) {
 	for _, a := range r.inbox.takeActions() {
 		err := a.precheck()

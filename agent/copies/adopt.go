@@ -23,8 +23,8 @@ func (m *Manager) handOverIngressProcesses(adopted []workload.Handle) (rest []wo
 	return rest
 }
 
-// newestGeneration returns the highest generation of the adopted copies. A copy whose record is lost has no known generation
-// and counts as newer than any assignments.
+// newestGeneration returns the highest generation among the copies found running at startup. If a copy's generation is
+// unknown, it returns MaxUint64. The saved assignments then count as outdated, and cannot cause that copy to be stopped.
 func newestGeneration(adopted []workload.Handle) (generation uint64) {
 	for _, h := range adopted {
 		if g := h.Instance().Spec.Generation; g == 0 {
@@ -36,10 +36,9 @@ func newestGeneration(adopted []workload.Handle) (generation uint64) {
 	return generation
 }
 
-// assignmentsOutdated reports whether the saved assignments are older than an adopted copy, as after an old file was
-// restored. It compares their Raft index with the copy's generation, which is a Raft index too. Following outdated
-// assignments would stop copies that were placed since. Assignments that the mesh has sent or confirmed never count as
-// outdated, because the mesh itself may have been restored. It is called with mu held.
+// assignmentsOutdated reports whether the assignments on disk predate a running copy, as when an old file was restored.
+// Applying them would wrongly stop that copy. Assignments that the leader has sent or confirmed are always trusted, even if
+// they look older: restoring the whole mesh from a backup lowers the Raft index. The caller holds mu.
 func (m *Manager) assignmentsOutdated() bool {
 	if m.confirmed || m.leases.adopted || m.index >= m.newestAdopted {
 		return false
@@ -58,7 +57,9 @@ func (m *Manager) superviseAdoptedCopies(ctx context.Context, adopted []workload
 		return
 	}
 
-	type instance struct { // a pid alone is not unique: a copy has none while its keeper process restarts it
+	// The key includes the copy's id because several copies can have pid 0. That is the pid of a singleton that is in the
+	// middle of a restart.
+	type instance struct {
 		id  workload.CopyID
 		pid int
 	}
@@ -82,7 +83,9 @@ func (m *Manager) superviseAdoptedCopies(ctx context.Context, adopted []workload
 		}
 	}
 	for id := range duplicates {
-		if main[id] == nil { // no instance should run: supervise one until it stops
+		// All processes of this copy must stop. A runner needs a main process, so give it one of them; it will stop that one
+		// too.
+		if main[id] == nil {
 			main[id], duplicates[id] = duplicates[id][0], duplicates[id][1:]
 		}
 	}

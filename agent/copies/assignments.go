@@ -9,16 +9,17 @@ import (
 // nothing. The caller must never pass older assignments after newer ones.
 func (m *Manager) Set(s topology.HostAssignments) { m.setAssignments(s, false) }
 
-// Resume sets the assignments that the previous agent saved. Copies that still run are supervised and restarted. No other
-// copy starts before Confirm or Alone, even if Set is called: a copy that has moved away in the meantime would run twice.
+// Resume loads the assignments that the previous agent saved. Copies that are still running are supervised as usual. The
+// others may have moved to another host meanwhile, so starting them could run them twice. They wait for a call of
+// Manager.Confirm or Manager.Alone, even if new assignments are set first.
 func (m *Manager) Resume(s topology.HostAssignments) { m.setAssignments(s, true) }
 
-// Confirm declares that the mesh has confirmed the current assignments. Exactly their
-// copies run from now on.
+// Confirm records that the leader has confirmed the current assignments. From now on, all assigned copies are started and
+// all others are stopped.
 func (m *Manager) Confirm() { m.endWaitForConfirmation(true) }
 
-// Alone declares that no leader can confirm the current assignments. Their copies start
-// anyway, unless the assignments are older than a running copy.
+// Alone starts the copies in the saved assignments although no leader could be reached to confirm them. It starts nothing if
+// the assignments are known to be outdated, because a running copy was placed after they were saved.
 func (m *Manager) Alone() { m.endWaitForConfirmation(false) }
 
 func (m *Manager) endWaitForConfirmation(confirmed bool) {
@@ -48,7 +49,8 @@ func (m *Manager) setAssignments(s topology.HostAssignments, waiting bool) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for id := range m.orders { // report a change if a removed copy has no runner to do so
+	// A copy's runner normally notifies watchers of its removal. Notify them here if a removed copy has no runner.
+	for id := range m.orders {
 		if _, wanted := orders[id]; !wanted && m.runners[id] == nil {
 			m.notifyChanged()
 			break

@@ -74,8 +74,8 @@ func (m *Manager) isRootForbidden(id workload.CopyID) bool {
 	return c == nil || c.NoRoot
 }
 
-// applyTo returns the copy's spec with the override's user and environment. If rootForbidden is set, the driver refuses root
-// as that user.
+// applyTo returns the copy's spec with the overriding user and environment variables. With rootForbidden, the command will
+// fail to start if the overriding user is root.
 func (o Override) applyTo(spec workload.Spec, rootForbidden bool) (workload.Spec, error) {
 	if o.User != "" {
 		if spec.Container == nil {

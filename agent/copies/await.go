@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// waitingCopyOrder is an order to run a copy that cannot start yet. It may wait for its package, its secrets, another app's
-// address, its host's network, or the apps that it starts after. The previous order stays in force meanwhile, so the old
-// version never stops before the new one can start.
+// waitingCopyOrder is an assignment whose copy cannot start yet. It may be waiting for a package, a secret, the network, or
+// another app. The previous assignment stays in effect meanwhile, so the old version keeps running until the new one can
+// start.
 type waitingCopyOrder struct {
 	order          copyOrder
 	since          time.Time
@@ -20,8 +20,8 @@ type waitingCopyOrder struct {
 	packageChanged <-chan struct{}
 }
 
-// acceptOrDeferOrder makes o the runner's current order, or keeps it pending until its copy can start. An order that starts
-// nothing is accepted at once. It returns the time of the next step.
+// acceptOrDeferOrder applies a new assignment, or holds it back until everything that the copy needs to start is available.
+// An assignment that requires no start is applied at once. It returns when the supervisor must run next.
 func (r *runner) acceptOrDeferOrder(ctx context.Context, o copyOrder) time.Time {
 	r.viewAge.beginWork()
 	packageChanged, servicesChanged, secretsChanged := r.m.cfg.Packages.Changed(), r.m.cfg.Services.Changed(), r.m.cfg.Secrets.Changed()
@@ -71,8 +71,8 @@ func (r *runner) acceptOrDeferOrder(ctx context.Context, o copyOrder) time.Time 
 	return r.step(ctx, workload.Want{Target: &o.target})
 }
 
-// runsGenerationOf reports whether the running instance has the generation that the order asks for. If so, the order's
-// package is already on this host.
+// runsGenerationOf reports whether the running process already has the assigned generation. If so, its package is already on
+// this host.
 func (r *runner) runsGenerationOf(o copyOrder) bool {
 	inst := r.sup.Status().Instance
 	return inst != nil && inst.Spec.Generation == o.target.Generation
@@ -87,7 +87,8 @@ func (a *waitingCopyOrder) changed() <-chan struct{} {
 	return a.packageChanged
 }
 
-// pendingOrCurrentOrder returns the pending order, or current if none is pending.
+// pendingOrCurrentOrder returns the assignment that is waiting to be applied. If the receiver is nil, it returns the given
+// one instead.
 func (a *waitingCopyOrder) pendingOrCurrentOrder(current copyOrder) copyOrder {
 	if a == nil {
 		return current
@@ -95,8 +96,9 @@ func (a *waitingCopyOrder) pendingOrCurrentOrder(current copyOrder) copyOrder {
 	return a.order
 }
 
-// amendReport adds the pending order to a copy's report. While an older order is in force, the report describes that one. If
-// the package cannot be fetched, the report shows the new generation as failed, although the old one keeps running.
+// amendReport adds to a copy's report why its new assignment is waiting. If a previous version is still in effect, the
+// report goes on describing that version. But if the new package cannot be fetched, the report shows the new generation as
+// failed.
 func (a *waitingCopyOrder) amendReport(rep *CopyReport, older bool, now time.Time) {
 	t := a.order.target
 	if older && !a.state.Failed {
@@ -107,7 +109,7 @@ func (a *waitingCopyOrder) amendReport(rep *CopyReport, older bool, now time.Tim
 	}
 
 	rep.Generation, rep.Failed, rep.Why = t.Generation, a.state.Failed, a.state.Why
-	if a.state.Failed { // only a failed fetch adds its waiting time to the copy's age
+	if a.state.Failed { // the failed generation never started, so report its waiting time as its age
 		rep.Age = now.Sub(a.since)
 	}
 	if older {
@@ -125,8 +127,8 @@ func (a *waitingCopyOrder) amendReport(rep *CopyReport, older bool, now time.Tim
 	}
 }
 
-// setCurrentOrder makes o the current order. It sets the package directory at once, because the copy's next start may be a
-// fast restart, which skips that preparation.
+// setCurrentOrder makes the given assignment the one that the runner follows. It stores the package directory in the spec
+// right away, because a fast restart after a crash does not look it up.
 func (r *runner) setCurrentOrder(o copyOrder, st packages.State) {
 	o.spec.Package = st.Dir
 	r.order, r.prepared = o, st.Ready && o.fault == nil && o.unfilled == ""

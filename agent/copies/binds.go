@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// collectBindMounts returns all bind mounts of the order, and makes sure that their sources exist. It runs before each start.
-// Checks and attached commands get the mounts of the running instance instead.
+// collectBindMounts returns all bind mounts that the copy needs, and makes sure that their sources exist. It runs before
+// each start. Health checks and exec commands reuse the mounts of the running process instead.
 func (r *runner) collectBindMounts(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
 	var all []workload.Bind
 	for _, collect := range []func(ctx context.Context, fastRestart bool) ([]workload.Bind, error){r.volumeBinds, r.hostPathBinds, r.prepareFileBindMounts, r.hostImageBinds} {

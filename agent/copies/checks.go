@@ -62,7 +62,7 @@ func (c *healthChecker) resetForNewInstance(ctx context.Context) {
 	c.instanceCtx, c.endInstance = context.WithCancel(ctx)
 }
 
-// makeProbes makes the probes of the order's checks.
+// makeProbes builds a probe for each health check of the assigned app.
 func (c *healthChecker) makeProbes(o copyOrder) {
 	c.probedAddr = c.cfg.HostAddr()
 	c.probes = make([]probe, 0, len(o.checks))
@@ -120,7 +120,7 @@ func (c *healthChecker) beginProbe(o copyOrder, check int) {
 	})
 }
 
-// beginDeferredProbes starts the checks that had to wait for a reference or a secret.
+// beginDeferredProbes starts the health checks that were waiting for another app's address or for a secret.
 func (c *healthChecker) beginDeferredProbes(o copyOrder) {
 	for _, check := range c.deferred {
 		c.beginProbe(o, check)
@@ -128,7 +128,8 @@ func (c *healthChecker) beginDeferredProbes(o copyOrder) {
 	c.deferred = nil
 }
 
-// runProbe returns the result of a probe. A failure during a pause of the copy does not count.
+// runProbe runs a health check. The agent sometimes suspends a copy briefly to snapshot its data. A check that fails during
+// that time is retried.
 func (c *healthChecker) runProbe(life context.Context, p probe) workload.Probed {
 	return c.pauses.probeWithRetryAfterPause(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
 }

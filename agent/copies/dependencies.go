@@ -12,20 +12,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Services gives copies the addresses and the readiness of other apps, and their own place in the network. No method blocks.
+// Services provides what a copy needs from service discovery: the addresses and readiness of other apps, and its own network
+// settings. No method blocks.
 type Services interface {
 	// Addr returns the address of the app that a reference names, once this host provides that address.
 	Addr(intent.Reference) (netip.AddrPort, bool)
-	// Fault returns the error that keeps this host from providing all addresses, or nil.
+	// Fault returns the error, if any, that this host had in setting up service addresses.
 	Fault() error
 	// Up reports whether an app is ready, so that others may start after it.
 	Up(app string) bool
-	// Place returns the address block and device group for an app's copies that have their own network. If those are not
-	// known yet, waits says why.
+	// Place returns the network settings for an app whose copies have their own network namespace, such as the subnet for
+	// their addresses. If the settings are not available yet, the second result gives the reason.
 	Place(app string, refers ...intent.Reference) (at netns.Place, waits string)
-	// Withdrawn returns how long a copy had already been out of load balancing when it was given this generation.
+	// Withdrawn returns how long a copy had been out of load balancing by the time its update to the given generation was
+	// ordered.
 	Withdrawn(id workload.CopyID, generation uint64) time.Duration
-	// Changed returns a channel that is closed when an answer may have changed.
+	// Changed returns a channel that is closed when the results of the other methods may have changed.
 	Changed() <-chan struct{}
 }
 
@@ -41,7 +43,8 @@ func (noServices) Place(string, ...intent.Reference) (netns.Place, string) {
 func (noServices) Withdrawn(workload.CopyID, uint64) time.Duration { return 0 }
 func (noServices) Changed() <-chan struct{}                        { return nil }
 
-// dependencyWait tracks the wait of one generation for the apps in its after list. It belongs to the runner's goroutine.
+// dependencyWait delays a copy's start until the apps that it depends on are ready. Users list those apps under the key
+// "after". Each generation of the copy waits at most once. Only the runner's goroutine uses it.
 type dependencyWait struct {
 	generation uint64
 	since      time.Time
@@ -50,8 +53,8 @@ type dependencyWait struct {
 	expired    <-chan time.Time // fires when the wait times out; nil while no wait is under way
 }
 
-// waitReason returns why o must not start yet, or "". first is set if it would be a first start. It records an event if the
-// wait times out.
+// waitReason says which dependencies a copy is still waiting for, or returns "" if it may start. Only a first start waits.
+// It records an event if the wait times out.
 func (w *dependencyWait) waitReason(o copyOrder, first bool, others Services, out *eventOutbox) string {
 	generation := o.target.Generation
 	if len(o.app.After) == 0 {

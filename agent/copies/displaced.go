@@ -79,9 +79,9 @@ func (m *Manager) hasCopy(id workload.CopyID) bool {
 	return wanted || m.runners[id] != nil || m.oneOffIDs[id]
 }
 
-// restartCopiesOnOldDataDir restarts the displaced copies of one app, each when the previous one is
-// ready. If one fails, the rest keep running, and their reports show that they need a
-// restart. A job is not restarted.
+// restartCopiesOnOldDataDir restarts one app's copies that still write to a former data_dir. It waits for each to be ready
+// before restarting the next. If one fails, the rest keep running and are reported as needing a restart. Jobs are not
+// restarted.
 func (m *Manager) restartCopiesOnOldDataDir(ctx context.Context, ids []workload.CopyID) {
 	for _, id := range ids {
 		restarted := false

@@ -95,8 +95,8 @@ func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload
 	}
 }
 
-// releaseImage frees the mounts and scratch files of a container whose copy is no longer wanted here. It must run before the
-// runner retires, because another runner may then start the copy.
+// releaseImage frees the mounts and temporary files of a container that is no longer assigned to this host. Call it before
+// the runner unregisters from the Manager. After that, a new runner could start the same copy and need those files.
 func (r *resourceReleaser) releaseImage(ctx context.Context, id workload.CopyID) {
 	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.ranImage {
 		if err := d.Release(ctx, id); err != nil {

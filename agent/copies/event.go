@@ -20,7 +20,8 @@ type Event struct {
 	Version    string // app version of the instance that the event is about
 }
 
-// eventPayload builds the event payload for a supervisor's note. took is the duration of the last stop.
+// eventPayload converts a state change that the supervisor has reported, such as a start or an exit, to the payload of a
+// public event.
 func eventPayload(n workload.Note, ports map[string]int, took time.Duration) events.Payload {
 	inst := n.Instance
 	switch n.Kind {

@@ -37,8 +37,8 @@ func (c *Config) sourceDownloadState(digest string) packages.State {
 	return c.Packages.Get(topology.Package{Artifact: digest}.Run())
 }
 
-// packageDownloadState returns the state of the package (artifact or image) that an order runs from. It counts as ready
-// only when the sources of the order's files and volumes are ready too.
+// packageDownloadState returns the download state of the artifact or image that a copy runs. The state is ready only once
+// the packages with the copy's files and initial volume contents have arrived too.
 func (c *Config) packageDownloadState(o *copyOrder) packages.State {
 	st, sources := c.Packages.Get(o.app.Run), o.app.Sources()
 	for _, s := range o.seeds {
@@ -97,8 +97,8 @@ func (r *runner) prepareFileBindMounts(ctx context.Context, fastRestart bool) ([
 	return r.files.binds, err
 }
 
-// writeFiles brings the copy's files in line with its order. It fails if the copy is running and
-// would need other mounts.
+// writeFiles writes the files that the app declares, such as configuration files. For a running copy, it fails if the files
+// would require new mounts.
 func (r *runner) writeFiles(ctx context.Context, running bool) error {
 	o, disk := &r.order, r.m.cfg.appFilesDir(r.id)
 	if r.files, r.secrets.reserved = (writtenFiles{}), false; len(o.app.Files) == 0 {
@@ -197,7 +197,7 @@ func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error
 
 	if file.Writable {
 		it.Owner = r.expectedWriterOfPath(r.pathOfFile(key), user)
-	} else { // a read-only file is not flushed to disk, so it is checked again after each boot
+	} else { // Read-only files are written without fsync, so a power loss can corrupt them. Tag them with the boot id, which forces a check after each reboot.
 		boot, _ := r.m.cfg.BootClock()
 		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // readable by all if the copy starts as root, since it may switch to any user
 	}
@@ -258,8 +258,8 @@ func (m *Manager) ChangedFiles() map[string]string {
 	return changed
 }
 
-// expectedWriterOfPath returns the user who will write to a path of the copy. An image that starts as root often continues
-// as the user who owns that path in the image.
+// expectedWriterOfPath guesses which user will write to a path inside the copy. A container that starts as root often drops
+// privileges later. For such a container, the best guess is the path's owner in the image.
 func (r *runner) expectedWriterOfPath(copyPath string, user appfiles.Owner) appfiles.Owner {
 	if spec := r.order.spec; spec.Container != nil && user.UID == 0 {
 		if owner, err := appfiles.OwnerIn(filepath.Join(spec.Package, image.RootDir), copyPath); err == nil {

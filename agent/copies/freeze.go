@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// freezeRetry is the wait after the driver failed to apply a freeze.
+// freezeRetry is the retry delay after the driver has failed to disable or re-enable automatic restarts.
 const freezeRetry = time.Second
 
 // isFrozenHard reports whether a freeze forbids all restarts of an app's copies.
@@ -15,8 +15,9 @@ func (m *Manager) isFrozenHard(app string) bool {
 	return app != workload.IngressApp && m.cfg.Frozen(app).Hard
 }
 
-// syncFreezeToDriver passes each change of the hard freeze to the driver, until ctx ends. The driver must know it, because
-// systemd restarts copies without asking the agent.
+// syncFreezeToDriver disables and re-enables the driver's automatic restarts as an operator forbids or allows them
+// ("ganglion freeze --hard"). This is needed because systemd restarts copies without asking the agent. It runs until ctx
+// ends.
 func (m *Manager) syncFreezeToDriver(ctx context.Context, d workload.Freezer) {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
@@ -34,14 +35,15 @@ func (m *Manager) syncFreezeToDriver(ctx context.Context, d workload.Freezer) {
 	}
 }
 
-// keeperProcessFreezeState records whether a copy's keeper process was last told that a hard freeze, which forbids restarts, is in
-// force. The keeper process restarts or fences the copy without the agent.
+// keeperProcessFreezeState remembers whether a singleton's lease keeper was last told to suspend restarts. The lease keeper
+// is a helper process that restarts the copy, and kills it when its lease expires, even without the agent.
 type keeperProcessFreezeState struct {
-	known bool // false for an adopted keeper process, which may or may not be frozen
+	known bool // whether the next field is valid; false if an earlier agent started the process
 	hard  bool
 }
 
-// syncFreezeToKeeper passes the hard freeze to the copy's keeper process, if it has one.
+// syncFreezeToKeeper disables or re-enables automatic restarts in the helper process that supervises a singleton. It does
+// nothing for other copies.
 func (r *runner) syncFreezeToKeeper(ctx context.Context, hard bool) {
 	kept, ok := r.handle.(workload.Freezable)
 	if !ok || r.keeper.known && r.keeper.hard == hard {

@@ -6,22 +6,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// instanceHistory keeps the facts about a generation's earlier instances that reports show. It belongs to the runner's
-// goroutine.
+// instanceHistory remembers details of a copy's earlier runs for status reports: how long it stayed ready, and its last
+// output before a failure. Only the runner's goroutine uses it.
 type instanceHistory struct {
 	id   workload.CopyID
 	read func(workload.CopyID) string // reads the copy's last line of output (Config.LastOutput); may be nil
 
-	best   time.Duration // longest period of readiness of the generation in bestOf
+	best   time.Duration // longest time that the copy has stayed ready; reset for each new generation
 	bestOf uint64
 
 	lastLine  string         // the last line of output of a generation that failed or lost its readiness
-	lapse     workload.Lapse // the loss of readiness for which lastLine was read
+	lapse     workload.Lapse // the readiness failure that the cached line of output explains
 	lastStart int            // the copy's count of starts when lastLine was read
 }
 
-// longestReadyPeriod returns the generation's longest finished period of being ready. was is the
-// previously published status.
+// longestReadyPeriod returns the longest time that the copy has stayed ready since it was last redeployed. A period counts
+// once it has ended, which is detected by comparing the previous status with the current one.
 func (h *instanceHistory) longestReadyPeriod(was, st workload.Status) time.Duration {
 	if h.bestOf != st.Generation {
 		h.best, h.bestOf = 0, st.Generation

@@ -18,8 +18,8 @@ import (
 
 const leaseFile = "leases-ended.json"
 
-// fenceTimeout bounds how long Fence waits for copies to die. After that, their keeper processes finish killing them without
-// the agent.
+// fenceTimeout bounds how long Fence waits for singletons to die. Each singleton has a watchdog process, which completes the
+// kill even after this timeout.
 const fenceTimeout = 5 * time.Second
 
 // heldLeases are the leases of this host's singletons. Manager.mu guards every field
@@ -30,7 +30,7 @@ type heldLeases struct {
 	// ended is, for each app, the highest lease token that this host has given back. No copy starts under that token again.
 	// It is saved before it is reported, because the leader may then give the app to another host.
 	ended   map[string]uint64
-	saved   map[string]uint64 // the map ended as it was last written to disk; guarded by Manager.diskMu
+	saved   map[string]uint64 // the contents of releasedTokens as last written to disk; guarded by Manager.diskMu
 	halted  bool              // the host shuts down
 	adopted bool              // the copies that earlier agents left running have been adopted
 }
@@ -50,7 +50,8 @@ func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
 	return t, nil
 }
 
-// replace sets the leases of new assignments. It skips the leases of IP addresses, which package addresses handles.
+// replace takes over the singletons' leases from new assignments. Leases of floating IP addresses are skipped; see
+// agent/addresses for those.
 func (h *heldLeases) replace(held []topology.HeldLease) {
 	next := make(map[string]topology.HeldLease, len(held))
 	for _, l := range held {
@@ -123,8 +124,9 @@ func (m *Manager) Ended() []topology.LeaseRef {
 	return slices.DeleteFunc(list, unsaved)
 }
 
-// giveBackLeases marks the leases that this host does not need as ended. It returns these leases and all ended tokens. It
-// drops the tokens of leases that are gone, because a token is never reused.
+// giveBackLeases marks the leases that no copy needs as released, in memory. It returns the leases to hand back to the
+// leader, and the highest released token of each app, for the caller to save. It forgets the tokens of leases that are no
+// longer assigned, since a token is never granted again.
 func (m *Manager) giveBackLeases() (list []topology.LeaseRef, ended map[string]uint64) {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
@@ -176,8 +178,8 @@ func (m *Manager) hasCopyUnderLease(l topology.HeldLease) bool {
 	return false
 }
 
-// Extend sets a lease's deadline, on the boot clock. If a copy runs under the lease, Extend returns once the copy's keeper
-// process has the deadline.
+// Extend moves the expiry of a singleton's lease to the given time since boot. A running singleton has a watchdog process
+// that kills it at expiry. The call returns only after that process has received the new time.
 func (m *Manager) Extend(ctx context.Context, app string, token uint64, until time.Duration) error {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
@@ -209,9 +211,9 @@ func (m *Manager) Extend(ctx context.Context, app string, token uint64, until ti
 	return errors.Join(errs...)
 }
 
-// Fence kills every copy that runs under a lease, and forgets all deadlines. It is called after this host was suspended,
-// when other hosts may hold the leases. It returns when the copies are dead, or after fenceTimeout; their keeper processes
-// then finish killing them.
+// Fence kills all singletons on this host and forgets their lease deadlines. Call it after the host was suspended, since
+// other hosts may hold the leases by now. It waits up to fenceTimeout for the copies to die; the killing continues in the
+// background after that.
 func (m *Manager) Fence(ctx context.Context) {
 	m.mu.Lock()
 	clear(m.leases.deadlines)
@@ -237,9 +239,9 @@ func (m *Manager) Fence(ctx context.Context) {
 	wg.Wait()
 }
 
-// HaltSingletons stops the singletons by their stop rules, because the host shuts down. Ended
-// lists each lease once its copy has ended. A frozen app keeps its copy and its lease, so that
-// it does not move. HaltSingletons does not wait.
+// HaltSingletons begins a graceful stop of all singletons because the host is shutting down, and returns at once. Each lease
+// is released after its copy has exited. If an operator has frozen an app, its copy and lease stay, so that the app does not
+// move.
 func (m *Manager) HaltSingletons() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -258,8 +260,8 @@ const (
 	reasonLeaseNotRenewed = "waiting for its lease to be renewed"
 )
 
-// stopOrderIfLeaseMissing returns the order marked as stopped if it is a singleton without a valid lease. This includes a copy that
-// started before its app became a singleton. It is called with mu held.
+// stopOrderIfLeaseMissing marks a singleton's assignment as stopped if this host has no valid lease for it, or is shutting
+// down. That also stops a copy that was started before its app became a singleton. The caller holds mu.
 func (m *Manager) stopOrderIfLeaseMissing(o copyOrder) copyOrder {
 	if !o.singleton || o.target.Stopped != "" {
 		return o

@@ -20,7 +20,7 @@ type copyLease struct {
 	held    *heldLeases
 	token   uint64          // token of the lease under which the copy runs or is starting; 0 if none
 	leased  workload.Leased // handle of the instance that runs under the lease; nil if the copy does not run
-	fencing bool            // the copy is being killed because this host was paused
+	fencing bool            // the copy is being killed: its lease may have expired while the host was suspended
 }
 
 // acquire returns the lease to start a singleton under, and counts the copy as running
@@ -33,7 +33,8 @@ func (c *copyLease) acquire(rule workload.StopRule) *workload.Lease {
 	until, known := c.held.deadlines[c.id.App]
 	lease := workload.Lease{Token: l.Token, Deadline: until, Fence: min(rule.Grace, l.Fence), Signal: rule.Signal}
 
-	// The keeper process starts slowly on a busy host. With less than half of the lease left, wait for the next renewal.
+	// Starting can be slow on a busy host, and the lease could expire before the start completes. So if less than half of
+	// the lease is left, wait for the next renewal.
 	if !ok || !known || !lease.Live(now) || until-now < l.Hold/2 {
 		return nil
 	}
@@ -53,8 +54,9 @@ func (c *copyLease) latestDeadline(token uint64) time.Duration {
 	return c.held.deadlines[c.id.App]
 }
 
-// forwardMissedLeaseRenewal passes a renewal that arrived during the start to the copy's new keeper process. The next renewal may
-// come too late.
+// forwardMissedLeaseRenewal gives a newly started singleton the latest deadline of its lease. The lease may have been
+// renewed while the copy was starting. Without this, the copy could be killed at the old deadline before the next renewal
+// arrives.
 func (c *copyLease) forwardMissedLeaseRenewal(ctx context.Context, h workload.Leased) {
 	lease := h.Lease()
 	if until := c.latestDeadline(lease.Token); until > lease.Deadline {

@@ -19,8 +19,8 @@ import (
 // loadProgressEvery is how often the load of a dump reports its progress.
 const loadProgressEvery = 5 * time.Second
 
-// maxLoadAttempts is how often a copy may end during the load of a dump before the load counts as failed. A load that
-// exhausts the copy's memory or disk would otherwise repeat forever.
+// maxLoadAttempts limits the attempts to import a database dump if the copy keeps dying during the import. An import that
+// exhausts memory or disk would otherwise repeat forever.
 const maxLoadAttempts = 2
 
 // dumpLoader tracks how a copy restores itself from the dump in its directory. The copy starts on empty volumes, and the
@@ -40,7 +40,7 @@ type dumpLoader struct {
 	failure    error
 	generation uint64
 	command    []string
-	attempts   int // number of loads begun with the current generation and restore command
+	attempts   int // attempts to import the dump with the current generation and restore command
 }
 
 // dumpLoadUpdate is a message from the restore command: its progress, or its result if progress is empty.
@@ -92,8 +92,8 @@ func (r *runner) prepareDumpLoad() error {
 	return nil
 }
 
-// beginDumpLoad starts the restore command when a copy with a pending dump passes its checks, instead of reporting the copy as
-// ready.
+// beginDumpLoad starts importing a backup's database dump into the copy. It is called when the copy passes its health
+// checks. The copy is not reported as ready until the import is done.
 func (r *runner) beginDumpLoad(ctx context.Context) workload.Input {
 	l := &r.load
 	switch {

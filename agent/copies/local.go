@@ -57,10 +57,11 @@ func (m *Manager) RestartLocal(id workload.CopyID) error {
 	return m.updateLocalStops("restart", id, func(stops localStops, _ copyOrder) { delete(stops, id) })
 }
 
-// updateLocalStops applies fn to the local stops, and saves the change before it takes effect. If the disk refuses writes,
-// the change takes effect at once, and SaveLocal saves it later.
+// updateLocalStops edits the list of copies that were stopped with "ganglion stop --local". It saves the list before the
+// change takes effect. If the disk is full or otherwise refuses writes, the change applies anyway, and Manager.SaveLocal
+// saves it later.
 func (m *Manager) updateLocalStops(verb string, id workload.CopyID, fn func(localStops, copyOrder)) error {
-	m.diskMu.Lock() // serializes changes of the local stops
+	m.diskMu.Lock() // lets only one caller at a time edit and save the list
 	defer m.diskMu.Unlock()
 	m.mu.Lock()
 	o, ok := m.orders[id]
@@ -87,15 +88,17 @@ func (m *Manager) updateLocalStops(verb string, id workload.CopyID, fn func(loca
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.localStops = next
-	if verb == "restart" { // request the restart together with lifting the stop, or the copy would start twice
+	// Queue the restart under the same lock that clears the stop. Otherwise the runner could start the copy first, and then
+	// restart it right away.
+	if verb == "restart" {
 		m.restarts[id] = true
 	}
 	m.triggerReconcile()
 	return nil
 }
 
-// SaveLocal saves the local stops that the disk refused when they were made. It is
-// called when the disk takes writes again.
+// SaveLocal retries saving the list of copies that were stopped with "ganglion stop --local", if an earlier write failed.
+// Call it when the disk accepts writes again.
 func (m *Manager) SaveLocal() error {
 	m.diskMu.Lock()
 	defer m.diskMu.Unlock()
@@ -114,8 +117,8 @@ func (m *Manager) SaveLocal() error {
 
 const locallyStopped = "stopped on this host; start it with: ganglion start --local "
 
-// currentLocalStops returns the local stops that apply to the currently assigned generations. Stops of other generations
-// have no effect, because a generation is never reused. It is called with mu held.
+// currentLocalStops returns the copies that a user has stopped with "ganglion stop --local". It leaves out copies that the
+// leader has since removed or given a new generation, which cancels such a stop. The caller holds mu.
 func (m *Manager) currentLocalStops() localStops {
 	stops := localStops{}
 	for id, gen := range m.localStops {
@@ -126,7 +129,8 @@ func (m *Manager) currentLocalStops() localStops {
 	return stops
 }
 
-// effectiveOrder applies local stops and leases to an order. It is called with mu held.
+// effectiveOrder returns the assignment that the runner should follow. That is the leader's assignment, marked as stopped if
+// a user has stopped the copy on this host, or if a singleton lacks its lease. The caller holds mu.
 func (m *Manager) effectiveOrder(o copyOrder) copyOrder {
 	if gen, ok := m.localStops[o.id]; ok && gen == o.target.Generation && o.target.Stopped == "" {
 		o.target.Stopped = locallyStopped + o.id.String()

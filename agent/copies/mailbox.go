@@ -9,13 +9,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// orderMessage is the Manager's latest order for a runner. A nil order means that the copy should not be on this host.
+// orderMessage gives a runner the latest desired state of its copy. A nil assignment means that the copy should be removed
+// from this host.
 type orderMessage struct {
 	order   *copyOrder
 	restart bool
 }
 
-// mailbox carries orders and actions from the Manager to one runner.
+// mailbox carries two kinds of input from the Manager to one runner: the copy's latest desired state, and a queue of
+// one-time requests such as restarts and signals.
 type mailbox struct {
 	wakeup chan struct{} // wakes the runner; capacity 1
 
@@ -66,8 +68,8 @@ func (b *mailbox) failPendingActions() {
 	}
 }
 
-// handleInbox handles the Manager's latest order and then runs the pending actions. Without a new order the actions come
-// first, so that no disk write delays them.
+// handleInbox applies a new assignment, if there is one, and then runs the queued restarts and signals. It skips or
+// postpones the supervisor's routine step, whose disk writes would delay them.
 func (r *runner) handleInbox(ctx context.Context) (wake time.Time) {
 	in := r.inbox.take()
 	if in != nil {
@@ -88,8 +90,8 @@ func (r *runner) handleOrderMessage(ctx context.Context, in *orderMessage) time.
 		return r.step(ctx, workload.Want{})
 	}
 
-	// Handle the restart before the order. Otherwise a copy that the order starts would be restarted right away. Skip the
-	// restart if the order has a new generation, which restarts the copy anyway.
+	// Restart first and apply the assignment second. Otherwise a copy that the assignment starts would be restarted right
+	// away. A new generation restarts the copy anyway, so it needs no separate restart.
 	restart := in.restart && in.order.target.Generation == r.order.target.Generation
 	wasStopped := r.order.target.Stopped != ""
 	if restart {

@@ -39,9 +39,9 @@ type Config struct {
 	Networks *netns.Host
 	// Secrets provides the values of secrets. Nil: there are none.
 	Secrets Secrets
-	// Clear removes the files that an earlier app of the same name left to the copy.
-	// created is the index at which the current app was declared. It is called before every
-	// start except an immediate restart. Optional.
+	// Clear empties a copy's directory if its files belong to a deleted app of the same name. The last argument identifies
+	// the current app, by the Raft index of its creation. Clear is optional. It is called before every start except an
+	// immediate restart.
 	Clear func(ctx context.Context, id workload.CopyID, created uint64) error
 	// Data puts the data that the mesh has assigned to a copy into the copy's directory. It is called before every start,
 	// except an immediate restart on unchanged data. Optional.
@@ -69,7 +69,7 @@ type Config struct {
 	// BootClock returns the id of this boot, empty if unknown, and the uptime. The default
 	// is the host's clock.
 	BootClock func() (boot string, up time.Duration)
-	HostBoot  string        // id of the host's current boot, as reboot orders name it
+	HostBoot  string        // id of the current boot; shows whether a requested reboot has happened yet
 	Stable    time.Duration // being ready for this long resets the back-off; default workload.DefaultStable
 	// LastOutput returns the line of a copy's output that explains its exit (see
 	// workload.Cause). It becomes part of a failed copy's reason. Optional.
@@ -142,8 +142,8 @@ func (c *Config) validate() error {
 
 // Packages provides the directories that copies run from. Neither method blocks.
 type Packages interface {
-	// Get returns the state of the package that run names, and fetches it if needed. A run
-	// without a package is ready and has no directory.
+	// Get returns the download state of the artifact or image that an app runs, and starts the download if needed. For an
+	// app that needs neither, the state is ready and has no directory.
 	Get(run intent.Run) packages.State
 	// Changed returns a channel that is closed when a Get may answer differently.
 	Changed() <-chan struct{}
@@ -179,27 +179,29 @@ type Manager struct {
 	oneOffsChanged chan struct{} // signalled when a one-off command is assigned or has ended; capacity 1
 
 	diskMu       sync.Mutex // held while a file is written; locked before mu, which is never held during disk I/O
-	stopsUnsaved bool       // guarded by diskMu: the saved local stops are out of date
+	stopsUnsaved bool       // the list of locally stopped copies has unsaved changes; guarded by diskMu
 
-	mu                   sync.Mutex
-	hasAssignments       bool                                 // assignments have been set
-	index                uint64                               // Raft index of the current assignments
-	newestAdopted        uint64                               // highest generation of the copies that Run adopted
-	logOutdatedOnce      sync.Once                            // logs only once that the assignments are older than the adopted copies
-	awaitingConfirmation bool                                 // the assignments are resumed and unconfirmed: no new copy starts
+	mu              sync.Mutex
+	hasAssignments  bool      // assignments have been set
+	index           uint64    // Raft index of the current assignments
+	newestAdopted   uint64    // highest generation of the copies that Run adopted
+	logOutdatedOnce sync.Once // logs only once that the assignments are older than the adopted copies
+	// awaitingConfirmation is true while the assignments come from disk and the leader has not confirmed them yet. No new
+	// copy starts during that time.
+	awaitingConfirmation bool
 	confirmed            bool                                 // the mesh has sent or confirmed assignments
 	displaced            map[workload.CopyID]copyOnOldDataDir // adopted copies that still write to a moved or replaced data_dir
 	secrets              map[workload.CopyID]bool             // adopted copies that have files of secrets
 	nets                 map[workload.Handle]workload.Net     // the network of each adopted copy; read-only
 	claims               map[workload.CopyID]netClaim         // the networks that copies hold
-	orders               map[workload.CopyID]copyOrder        // the order for each copy in the current assignments
+	orders               map[workload.CopyID]copyOrder        // the desired state of each copy that is assigned to this host
 	restarts             map[workload.CopyID]bool             // requested restarts that are not yet passed to the runners
 	localStops           localStops
 	leases               heldLeases
 	missedExits          map[workload.CopyID]workload.End // exits of jobs, not yet handed to a runner
 	runners              map[workload.CopyID]*runner
 	oneOffs              map[uint64]*assignedOneOff
-	oneOffIDs            map[workload.CopyID]bool // ids in use by one-off commands and scratch copies
+	oneOffIDs            map[workload.CopyID]bool // ids of temporary copies, which run one-off commands or restore tests
 	changed              chan struct{}
 }
 
@@ -307,7 +309,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 }
 
-// reconcile hands each runner its order and launches missing runners. It does nothing and
+// reconcile sends each runner the desired state of its copy, and launches runners for new copies. It does nothing and
 // returns false while the assignments are missing or outdated.
 func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool {
 	m.mu.Lock()
@@ -351,9 +353,11 @@ func (m *Manager) launchRunner(ctx context.Context, r *runner) {
 	m.wg.Go(func() { m.supervise(ctx, r) })
 }
 
-// retireRunner removes a runner that has nothing left to do, and reports whether it did. A runner that has a new order stays.
+// retireRunner unregisters the runner of a removed copy. If the copy has been assigned to this host again in the meantime,
+// it keeps the runner and returns false.
 func (m *Manager) retireRunner(r *runner) bool {
-	// Remove the saved state first, while no other runner can own the copy. A new order saves the state again.
+	// Delete the saved state while this runner is still registered, so that a successor's state cannot be deleted by
+	// mistake. If this runner is kept after all, it saves its state again.
 	if err := r.store.remove(); err != nil {
 		m.log.Warn("remove supervision state", "copy", r.id.String(), "error", err)
 	}

@@ -24,16 +24,17 @@ type supervisionStore struct {
 	clock func() (boot string, up time.Duration)
 	last  workload.Memory // the state that was last saved to disk or loaded from it
 
-	// A job's completed generation has a second file, so that the loss of either file does
-	// not run the job again.
+	// donePath is an extra file that records which run of a job has completed. The main state file records that too, so
+	// losing one of the two files does not make the job run again.
 	donePath string
 	done     jobCompletionFile // current content of the file at donePath
 }
 
-// jobCompletionFile is the content of the second file that records a job's completed generation.
+// jobCompletionFile records on disk which run of a job has started and which has completed. It is separate from the
+// supervisor's state file, so that it survives the loss of that file.
 type jobCompletionFile struct {
 	Completed uint64 `json:"completed"`
-	Begun     uint64 `json:"begun,omitempty"` // the last generation that was started, for a job that must not run twice
+	Begun     uint64 `json:"begun,omitempty"` // identifies the last run that was started; only for jobs that must not run twice
 }
 
 // supervisorStateFile is a workload.Memory on disk. Its times are milliseconds on the boot clock,
@@ -77,9 +78,9 @@ func Unflushed(dir string) (paths []string) {
 	return paths
 }
 
-// load reads the state that the previous agent saved. After a reboot it returns only a job's begun and completed
-// generations: a copy that ended with its host did not fail. If one of the two files is unreadable, it returns the error and
-// the other file's content.
+// load reads the supervisor state that the previous agent saved. After a reboot, it returns only a job's progress and
+// discards the restart history, because a reboot is not the copy's fault. The state is spread over a main file and a job
+// completion file. If one is unreadable, load returns the other's content along with the error.
 func (m *supervisionStore) load(now time.Time) (workload.Memory, error) {
 	var f supervisorStateFile
 	var done jobCompletionFile
@@ -108,8 +109,8 @@ func (m *supervisionStore) load(now time.Time) (workload.Memory, error) {
 	return out, err
 }
 
-// save writes mem if it has changed. A new completed generation is flushed, so that a job
-// does not run again after a power loss. The back-off is not flushed.
+// save writes the supervisor's state if it has changed. It uses fsync only when a job has completed, so that a power loss
+// cannot make the job run again.
 func (m *supervisionStore) save(now time.Time, mem workload.Memory) error {
 	if err := m.saveState(now, mem); err != nil || mem.Completed == m.done.Completed {
 		return err

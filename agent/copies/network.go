@@ -18,14 +18,16 @@ type copyNet struct {
 
 	netClaim                 // the network that the copy uses; zero if it has none
 	version  string          // the copy's version when it claimed the network
-	place    netns.Place     // address block and device group that the network was last checked against
+	place    netns.Place     // the subnet and firewall group that were last applied to the network
 	changed  <-chan struct{} // closed when the address block or a shared network may have changed; nil if irrelevant
 }
 
-// setClaim makes a claimed network the copy's current network.
+// setClaim records which network namespace the copy now uses, and for which app version.
 func (c *copyNet) setClaim(claim netClaim, version string) {
 	c.netClaim, c.version, c.place, c.changed = claim, version, netns.Place{}, nil
-	if claim.Addr.IsValid() || c.isOwnedByOtherApp() { // force a check: the address block or the network's owner may have changed already
+	// Signal a change right away, so that the runner rechecks the network. The host's subnet may already have changed, or
+	// the app that shares its namespace may have a new one.
+	if claim.Addr.IsValid() || c.isOwnedByOtherApp() {
 		now := make(chan struct{})
 		close(now)
 		c.changed = now
@@ -41,13 +43,13 @@ func (c *copyNet) release() {
 	c.setClaim(netClaim{}, "")
 }
 
-// matchesVersion reports whether the copy's network was taken for the version of o.
+// matchesVersion reports whether the copy already has a network namespace that was set up for the assigned app version.
 func (c *copyNet) matchesVersion(o *copyOrder) bool {
 	return c.Namespace != "" && c.version == o.target.Version && !o.app.Run.HostNetwork()
 }
 
-// wantedNetwork returns the network that an order needs, and the address block and device group for it. If either is not
-// available yet, the request's field waits gives the reason.
+// wantedNetwork describes the network namespace that a copy needs, with its subnet and firewall group. If these are not
+// available yet, the returned request has a waitReason.
 func (c *copyNet) wantedNetwork(o *copyOrder) (w netRequest, at netns.Place) {
 	w = netRequest{owner: workload.NetOwner{ID: o.id, Version: o.target.Version}, needsAddr: o.app.Run.OwnNetwork()}
 	if app := o.app.Run.NetworkApp(); app != "" {
@@ -59,7 +61,7 @@ func (c *copyNet) wantedNetwork(o *copyOrder) (w netRequest, at netns.Place) {
 	return w, at
 }
 
-// waitReason returns why this host cannot give o a network yet, or "".
+// waitReason returns why this host cannot give the copy a network yet, or "".
 func (c *copyNet) waitReason(o *copyOrder) string {
 	if c.matchesVersion(o) {
 		return ""
@@ -68,8 +70,8 @@ func (c *copyNet) waitReason(o *copyOrder) string {
 	return w.waits
 }
 
-// ensureNetwork provides the network that the next start of o needs. A restart keeps the network, even while the host does
-// not know the app's address block.
+// ensureNetwork sets up the network namespace for a copy that is about to start. A restart of the same version reuses the
+// old namespace, so it works even before the leader has sent the network settings.
 func (c *copyNet) ensureNetwork(o *copyOrder, fastRestart bool) *workload.StartFailed {
 	if o.app.Run.HostNetwork() {
 		c.release()
@@ -99,8 +101,9 @@ func (c *copyNet) ensureNetwork(o *copyOrder, fastRestart bool) *workload.StartF
 
 var errOtherBlock = errors.New("its host has another block of addresses")
 
-// syncAddressBlockAndGroup updates the device group of the copy's network if the app's placement has changed, or if force is set. It
-// returns an error if the copy needs a new network.
+// syncAddressBlockAndGroup brings the copy's network interface in line with the current settings. It updates the interface's
+// Linux device group, on which firewall rules match. With force, it does so even if nothing seems to have changed. It
+// returns an error if the namespace must be replaced, as when the host's subnet has changed.
 func (c *copyNet) syncAddressBlockAndGroup(force bool) error {
 	if c.isOwnedByOtherApp() {
 		w := c.m.networkToShareWith(c.id, c.owner.ID.App)
@@ -136,7 +139,7 @@ func (c *copyNet) syncAddressBlockAndGroup(force bool) error {
 // applyTo returns spec with the copy's network set.
 func (c *copyNet) applyTo(spec workload.Spec) workload.Spec {
 	if spec.Container != nil && spec.Container.Net != c.Net {
-		spec.Container = new(*spec.Container) // clone before changing it: the order shares this struct
+		spec.Container = new(*spec.Container) // clone before changing it: the immutable assignment points to the same struct
 		if spec.Container.Net = c.Net; c.isOwnedByOtherApp() {
 			spec.Container.NetOf = c.owner
 		}
@@ -144,9 +147,9 @@ func (c *copyNet) applyTo(spec workload.Spec) workload.Spec {
 	return spec
 }
 
-// restartIfNetworkStale restarts a running copy that needs a new network: its address block has changed, or the copy whose
-// network it shares now has another one. A job that shares another app's network is not restarted. The result is the time of
-// the next step, which is the argument wake if there is no restart.
+// restartIfNetworkStale restarts a running copy whose network namespace is outdated. That happens when the host's subnet
+// changes, or when a namespace shared with another app is replaced. A job in another app's namespace is left to finish. It
+// returns when the supervisor must run next; without a restart, that is the time passed in.
 func (r *runner) restartIfNetworkStale(ctx context.Context, wake time.Time) time.Time {
 	guest := r.net.isOwnedByOtherApp()
 	if r.net.changed = r.m.cfg.Services.Changed(); guest {

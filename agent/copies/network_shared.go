@@ -17,7 +17,7 @@ type netClaim struct {
 	owner workload.NetOwner
 }
 
-// netClaimOf returns the claim of an adopted copy.
+// netClaimOf works out which copy owns the network namespace of a process that was found running at startup.
 func netClaimOf(spec workload.Spec, n workload.Net) netClaim {
 	if c := spec.Container; c != nil && c.NetOf.ID.App != "" {
 		return netClaim{n, c.NetOf}
@@ -29,7 +29,7 @@ func netClaimOf(spec workload.Spec, n workload.Net) netClaim {
 type netRequest struct {
 	owner     workload.NetOwner
 	needsAddr bool         // the network needs an IP address
-	held      workload.Net // if another app's network is shared: the network that its owner has now, if any
+	held      workload.Net // when joining another app's network: that app's current namespace, if it has one
 	waits     string       // why the network is not available yet
 }
 
@@ -94,8 +94,9 @@ func (m *Manager) claimNet(id workload.CopyID, req netRequest, at netns.Place) (
 	return n, err
 }
 
-// joinNet claims a network of the requested owner that another copy already uses. It prefers the one that the owner itself
-// uses.
+// joinNet looks for an existing network namespace that satisfies the request, and registers the copy as one of its users.
+// Several can match while a shared namespace is being replaced. It then prefers the one that the providing app itself runs
+// in.
 func (m *Manager) joinNet(id workload.CopyID, req netRequest, except []workload.Net) (n workload.Net, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -110,7 +111,7 @@ func (m *Manager) joinNet(id workload.CopyID, req netRequest, except []workload.
 	return n, ok
 }
 
-// releaseNet ends a copy's claim to n, if it has one, and has n deleted unless another copy claims it.
+// releaseNet records that a copy no longer uses a network namespace. The namespace is deleted when its last user is gone.
 func (m *Manager) releaseNet(id workload.CopyID, n workload.Net) {
 	if n.Namespace == "" {
 		return

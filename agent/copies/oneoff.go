@@ -23,13 +23,15 @@ type OneOff struct {
 	Env        map[string]string
 	User       string
 	Entrypoint *string
-	Begins     func(owner workload.CopyID) // called once, before the start
+	Begins     func(owner workload.CopyID) // called once, just before the command starts
 	Waits      func(why string)            // called at intervals while the start has to wait
 }
 
 // Timeouts and intervals of one-off commands.
 const (
-	oneOffClaimTimeout   = 30 * time.Second // how long the assignment and the user's request wait for each other
+	// A one-off command needs both the leader's assignment and the user's connection, which arrive separately.
+	// oneOffClaimTimeout is the longest allowed gap between the two.
+	oneOffClaimTimeout   = 30 * time.Second
 	oneOffPoll           = 100 * time.Millisecond
 	oneOffNoticeEvery    = 3 * time.Second // minimum time between two calls of OneOff.Waits
 	oneOffCleanupTimeout = 30 * time.Second
@@ -46,8 +48,8 @@ type assignedOneOff struct {
 	cancel     context.CancelCauseFunc // set while the command runs
 }
 
-// setOneOffs takes the one-offs of new assignments, and ends the commands of all others. It is
-// called with mu held.
+// setOneOffs updates the list of ad-hoc user commands that the leader allows on this host. It cancels running commands that
+// are no longer listed. The caller holds mu.
 func (m *Manager) setOneOffs(s topology.HostAssignments) {
 	for id, o := range m.oneOffs {
 		if !slices.ContainsFunc(s.OneOffs, func(now topology.OneOffOrder) bool { return now.ID == id }) {
@@ -104,8 +106,8 @@ func (m *Manager) endFinishedOneOffsLoop(ctx context.Context) {
 	}
 }
 
-// RunOneOff runs the command of a one-off as a copy without a supervisor. No report names it, so it
-// gets no traffic. When ctx ends, it kills the command.
+// RunOneOff runs a user's ad-hoc command in a temporary copy of an app, like "docker compose run". That copy is never
+// restarted and gets no service traffic, because it is not reported to the leader. The command is killed when ctx ends.
 func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command) (workload.Exit, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -145,7 +147,8 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 	}
 }
 
-// claimOneOff waits for the assignment of a one-off, marks it as used, and returns a runner with an unused copy number.
+// claimOneOff waits until the leader's permission for an ad-hoc command has arrived, and marks it as used. It returns a
+// runner for the command, with a copy number that is not in use.
 func (m *Manager) claimOneOff(ctx context.Context, req OneOff, cancel context.CancelCauseFunc) (*assignedOneOff, *runner, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,7 +168,9 @@ func (m *Manager) claimOneOff(ctx context.Context, req OneOff, cancel context.Ca
 	for nth := 1; nth <= workload.MaxOneOffs; nth++ {
 		if id := workload.CopyID(o.assignment.Placement.Key()).OneOff(nth); m.runners[id] == nil && !m.oneOffIDs[id] {
 			o.claimed, o.cancel, m.oneOffIDs[id] = true, cancel, true
-			m.wg.Add(1) // no race with wg.Wait: while o was unclaimed, endFinishedOneOffsLoop is still running in wg
+			// This cannot race with wg.Wait. endFinishedOneOffsLoop runs in the same group and marks all assignments as
+			// claimed before it exits. This one was unclaimed, so the counter is still above zero.
+			m.wg.Add(1)
 			return o, m.newRunner(id, nil, nil), nil
 		}
 	}
@@ -181,8 +186,8 @@ func (m *Manager) releaseOneOff(o *assignedOneOff, id workload.CopyID) {
 	wakeup.Send(m.oneOffsChanged)
 }
 
-// OneOffNetworks returns the networks of the running one-off commands, each with the app that owns it. The channel of
-// Changed is also closed when they change.
+// OneOffNetworks maps the network of each running one-off command to the app that owns that network. Use Manager.Changed to
+// wait for changes.
 func (m *Manager) OneOffNetworks() map[workload.Net]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -249,7 +254,8 @@ func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) 
 	return app, nil
 }
 
-// startOneOff starts the order once the host has its package, its secrets and its network.
+// startOneOff starts a one-off command as soon as its package, secrets and network are available. Until then, it reports the
+// reason for the delay to onWait.
 func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error {
 	for noted, last := time.Now(), ""; ; r.order = r.order.withPlaceholdersFilled(&r.m.cfg) {
 		failed, ok := r.start(ctx, workload.Start{N: 1}).(workload.StartFailed)
@@ -268,7 +274,8 @@ func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error 
 	}
 }
 
-// cleanUpOneOff kills the remaining processes of a one-off, and removes its resources from the host.
+// cleanUpOneOff runs after a user's ad-hoc command has ended. It kills any remaining processes, and removes the temporary
+// copy's files, secrets and network.
 func (r *runner) cleanUpOneOff(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), oneOffCleanupTimeout)
 	defer cancel()

@@ -38,8 +38,8 @@ type copyOrder struct {
 	singleton bool   // the copy runs only under a lease
 }
 
-// newOrder prepares an assignment for a runner. It never fails: an invalid assignment gives an order with a fault, which is
-// reported as the copy's state.
+// newOrder converts the leader's assignment to the form that a runner uses. If the assignment is invalid, the error is
+// stored in the result, and later appears in the copy's status.
 func newOrder(cfg *Config, a topology.Assignment) copyOrder {
 	p, app := a.Placement, a.Spec
 	o := copyOrder{
@@ -55,7 +55,7 @@ func newOrder(cfg *Config, a topology.Assignment) copyOrder {
 	policy, err := workload.PolicyOf(app)
 	if err != nil {
 		o.fault = err
-		app.Stop = intent.Stop{} // only the stop rule can make a policy invalid
+		app.Stop = intent.Stop{} // Only the app's stop settings can make PolicyOf fail, so try again with the default ones.
 		policy, _ = workload.PolicyOf(app)
 	}
 	policy.Stable, policy.Patient = cfg.Stable, a.MayMigrate
@@ -86,15 +86,15 @@ func newOrder(cfg *Config, a topology.Assignment) copyOrder {
 	return o.withPlaceholdersFilled(cfg)
 }
 
-// withPlaceholdersFilled returns o with the placeholders of its app filled. It sets unfilled if this host does not provide
-// the address of a reference or the value of a secret yet; the caller then tries again later.
+// withPlaceholdersFilled returns the assignment with its ${...} placeholders expanded. A placeholder may need another app's
+// address or a secret that has not arrived yet. The result then has an unfilledReason, and the caller must try again later.
 func (o copyOrder) withPlaceholdersFilled(cfg *Config) copyOrder {
 	o.unfilled, o.checks, o.smokeChecks = "", nil, nil
 	f := placeholderFiller{cfg: cfg, o: &o}
 	o.spec.Command, o.spec.Env = f.fillAll(o.app.Run.Command), f.fillEnv(o.app.Run.Env)
 	o.spec.Settings.RuntimeDir = f.fill(o.app.Run.RuntimeDir)
 	if o.spec.Container != nil {
-		o.spec.Container = new(*o.spec.Container) // clone before changing it: the earlier order shares this struct
+		o.spec.Container = new(*o.spec.Container) // clone before changing it: the caller's value points to the same struct
 		o.spec.Container.Args = f.fillAll(o.app.Run.Args)
 		o.spec.Container.Hostname = f.fill(o.app.Run.Hostname)
 		if o.app.Run.Hostname == "" && !o.app.Run.HostNetwork() {
@@ -127,8 +127,8 @@ func (o copyOrder) isSelectingCheck(check int) bool {
 	return check < len(o.checks) && o.checks[check].Selects != ""
 }
 
-// driverMountedVolumes returns the volumes that the driver mounts at a path of their own. A volume without a path is STATE_DIR,
-// which every copy has. See also volumeBinds.
+// driverMountedVolumes returns the volumes that the driver must mount. It skips volumes without a mount path, whose data
+// lives in the copy's default state directory. It also skips those that volumeBinds handles.
 func driverMountedVolumes(app intent.App) (out []workload.Volume) {
 	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
 		if path := app.Volumes[name].Path; path != "" && !needsBindMount(app.Volumes[name]) {
@@ -148,7 +148,7 @@ func hasPrivilegedPort(app intent.App) bool {
 	return false
 }
 
-// placeholderFiller fills the placeholders of an order, and keeps the first error.
+// placeholderFiller expands the ${...} placeholders in one copy's assignment, and remembers the first error.
 type placeholderFiller struct {
 	cfg *Config
 	o   *copyOrder
@@ -171,8 +171,9 @@ func (f *placeholderFiller) fillAll(in []string) []string {
 	return out
 }
 
-// replacedPort is put before the name of a generated PORT_<NAME> variable if the app sets that variable itself. Drivers
-// record a variable with this prefix, but do not pass it to the copy.
+// replacedPort resolves a clash between a generated variable such as PORT_HTTP and one that the app declares. The generated
+// one is renamed to GANGLION_PORT_HTTP. The driver saves it, so the port number is not lost, but the copy sees only the
+// app's own variable.
 const replacedPort = "GANGLION_"
 
 // fillEnv fills the declared environment, and adds a PORT_<NAME> variable for each port.

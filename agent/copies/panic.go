@@ -9,8 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// supervise runs r. If r panics, its copy is left as it is and reported as failed, so that a rollout is rolled back (S14). A
-// new runner takes over after a back-off, or when the order changes.
+// supervise runs a copy's runner and recovers from its panics. After a panic, the copy's process is left alone but reported
+// as failed, so that a rollout is rolled back. A new runner takes over after a back-off, or as soon as the copy's assignment
+// changes.
 func (m *Manager) supervise(ctx context.Context, r *runner) {
 	for wait := panics.FirstRetry; ; wait = panics.NextRetry(wait) {
 		err := panics.Catch(func() { r.run(ctx) })
@@ -19,7 +20,9 @@ func (m *Manager) supervise(ctx context.Context, r *runner) {
 		}
 		m.log.Error("the supervisor of a copy has panicked; the others go on", "copy", r.id.String(), "error", err, "stack", panics.Stack(err))
 		tried, starting := r.reportPanic(err)
-		if starting { // wait: a singleton may have started, and a new runner could give its lease back
+		// The panic interrupted the start of a singleton, so a process may be running without our knowledge. A new runner
+		// might release the lease, and another host would start a second copy. Wait before going on.
+		if starting {
 			sleep.For(ctx, panics.LastRetry)
 		}
 		if !r.awaitNewOrderOrRestart(ctx, tried, wait) {
@@ -29,8 +32,8 @@ func (m *Manager) supervise(ctx context.Context, r *runner) {
 	}
 }
 
-// reportPanic reports the order that r was working on as failed, and returns that order, or nil if the copy was being
-// removed. It also reports whether r was starting a singleton.
+// reportPanic marks the copy as failed after its runner has panicked. It returns the assignment that was being applied, or
+// nil if the copy was being removed. It also reports whether the panic interrupted the start of a singleton.
 func (r *runner) reportPanic(err error) (tried *copyOrder, starting bool) {
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
@@ -50,8 +53,8 @@ func (r *runner) reportPanic(err error) (tried *copyOrder, starting bool) {
 	return tried, r.lease.token != 0 && r.handle == nil
 }
 
-// awaitNewOrderOrRestart waits up to limit for a restart request, or for an order that differs from the one already tried.
-// It returns false if ctx ends first.
+// awaitNewOrderOrRestart waits until the copy's assignment changes, a restart is requested, or the timeout passes. It
+// returns false if ctx ends first.
 func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, limit time.Duration) bool {
 	over := time.After(limit)
 	for {
@@ -69,8 +72,8 @@ func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, l
 	}
 }
 
-// isSameOrder reports whether two orders have the same generation and the same reason, if any, for being stopped. Two nil
-// orders are the same.
+// isSameOrder reports whether two assignments have the same generation and the same reason, if any, for being stopped. Two
+// nil assignments are the same.
 func isSameOrder(a, b *copyOrder) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -87,6 +90,6 @@ func (m *Manager) replaceRunner(old *runner) *runner {
 	r.view, r.missedExit, r.secrets, r.releaser = old.view, old.missedExit, old.secrets, old.releaser
 	r.net = old.net
 	m.runners[r.id] = r
-	m.triggerReconcile() // the new runner needs its order
+	m.triggerReconcile() // makes the Manager send the copy's assignment to the new runner
 	return r
 }

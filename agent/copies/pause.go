@@ -12,14 +12,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Pause freezes every process that can write to the directory of one of the copies, for at most limit. That includes the
-// copies that borrow a volume for writing. The returned Resume function ends the pause. Resume returns an error if the pause
-// was broken: the limit passed (workload.ErrPauseLimit), or a copy exited or was started, restarted or stopped. A command
-// that is attached during the pause waits for its end. A copy that does not run, or that this host does not know, can be
-// paused too.
+// Pause suspends the given copies so that their data can be snapshotted. It also suspends other copies that mount their
+// volumes for writing, and delays new exec commands. Stopped or unknown copies can be paused too. The pause lasts until the
+// caller calls Resume on the result, or until the time limit. Resume returns an error if the data may have changed
+// meanwhile: the limit passed (workload.ErrPauseLimit), or a copy started, stopped or exited.
 //
-// Pause first waits for an earlier pause of each copy, for a start or stop in progress, and for a check that is repeated
-// because of a pause. ctx bounds this call, not the pause itself. Resume may be called more than once.
+// Pause first waits for any other pause, start or stop of these copies. If the previous pause made a health check fail, it
+// also waits for that check's retry. The context bounds only this call, not the pause. Resume may be called more than once.
 func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (p workload.Pause, err error) {
 	driver, ok := m.cfg.Driver.(workload.Pauser)
 	if !ok {
@@ -43,7 +42,9 @@ func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.D
 		return err
 	})
 
-	for _, w := range writers { // take all locks first, so that no copy is paused while waiting; sorted to avoid deadlock
+	// Take all locks before pausing anything, so that waiting for a lock does not lengthen the pause. The list is sorted,
+	// which prevents deadlocks.
+	for _, w := range writers {
 		lock := m.pauses.lockOf(w)
 		if err := lock.lock(ctx); err != nil {
 			_ = finish() // nothing is paused yet, so this only releases the locks
@@ -62,7 +63,7 @@ func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.D
 		return p, err
 	}
 	ends = append(ends, p.Resume)
-	late := time.AfterFunc(limit+pauseSlack, func() { _ = finish() }) // a caller that hangs must not hold up checks
+	late := time.AfterFunc(limit+pauseSlack, func() { _ = finish() }) // release the locks even if the caller hangs, since health checks need them
 	p.Resume = func() error {
 		late.Stop()
 		return finish()
@@ -86,7 +87,8 @@ const pauseSlack = 10 * time.Millisecond
 // pauseLocks holds a pauseLock for each copy that was ever paused.
 type pauseLocks struct{ locks sync.Map }
 
-// pauseLock is held by one pause of a copy, or by one check that no pause may overlap.
+// pauseLock serialises the pauses of one copy. A health check that is being retried also takes it, to keep the copy from
+// being paused again meanwhile.
 type pauseLock struct {
 	held  chan struct{} // channel of capacity 1 that is full while the lock is held
 	edges atomic.Uint64 // incremented when a pause begins and when it ends, so it is odd during a pause

@@ -40,8 +40,7 @@ func (b takenPorts) current(now time.Time) []int {
 	return slices.Sorted(maps.Keys(b))
 }
 
-// checkPortsFree tries to bind each port of an order. It returns nil if all are
-// free.
+// checkPortsFree tries to bind each port that is assigned to the copy. It returns nil if all are free.
 func (r *runner) checkPortsFree(o *copyOrder) *workload.StartFailed {
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(o.ports)) {

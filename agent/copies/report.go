@@ -16,9 +16,9 @@ import (
 // CopyReport is the status of one copy of this host: the observation that goes to the
 // leader, and the details that the host uses itself.
 //
-// Version and Generation describe the running process, or the pending order if none
-// runs. BestReady and LapsedAfter count from the agent's start. UnreadyFor, DataBytes
-// and DataWritten stay zero: the agent adds them to its report.
+// The version and generation are those of the running process. If none runs, they are those that the copy is waiting to
+// start. Readiness statistics cover only the time since the agent started. The fields UnreadyFor, DataBytes and DataWritten
+// are left zero; the agent fills them in later.
 type CopyReport struct {
 	topology.CopyObs
 
@@ -28,7 +28,7 @@ type CopyReport struct {
 	NetApp    string                 // the app that owns Net
 	Ports     map[string]int         // port numbers by name; read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
-	Selects   []string               // ports whose traffic goes only to the copies that pass a selecting check
+	Selects   []string               // ports routed only to copies that pass a special check, such as "is the primary"
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
 	Doubtful  bool                   // the copy should get traffic only if no other copy can take it
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
@@ -51,8 +51,8 @@ type publishedRunnerState struct {
 	loading    bool
 	loadFailed bool
 
-	pending      *waitingCopyOrder // the next order, if its copy cannot start yet; otherwise nil
-	olderInForce bool              // an earlier order stays in force while the pending one waits
+	pending      *waitingCopyOrder // a new assignment that is waiting for a package, a secret or the like; or nil
+	olderInForce bool              // the copy still follows its previous assignment while the new one waits
 	smoke        smokeRun
 	bestReady    time.Duration // longest completed period for which this generation was ready
 	lastOutput   string        // line of output that explains the copy's exit, failure or loss of readiness
@@ -64,9 +64,9 @@ func (m *Manager) Reports() []CopyReport {
 	return out
 }
 
-// Survey returns Reports and the Raft index of the assignments that they refer to. A copy that is neither reported nor in
-// those assignments does not run here, and only later assignments can start it. The index is 0 until the running copies are
-// adopted.
+// Survey returns the status of all copies, together with the Raft index of the assignments in effect. The pair is
+// consistent, so it can prove that a copy is gone: a copy missing from both the list and those assignments is not running
+// here, and will not start without newer assignments. The index is 0 until the agent has taken over the running copies.
 func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 	now := time.Now()
 	m.mu.Lock()
@@ -161,7 +161,8 @@ func (v *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 	return rep
 }
 
-// sameReportAs reports whether two views give the same report, apart from ages.
+// sameReportAs reports whether two runner states produce the same status report. It ignores durations that grow by
+// themselves, such as uptime.
 func (v *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 	a, b := v.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
@@ -208,7 +209,7 @@ func (r *runner) publish() {
 		v.olderInForce = st.Instance != nil || r.order.target.Stopped == ""
 	}
 
-	was := r.view.st // no lock is needed: only this goroutine writes r.view
+	was := r.view.st // no lock is needed: only this goroutine writes the published state
 	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && !r.load.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(was, st), r.history.lastOutput(st)
 

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// saveDelay postpones saving and reporting an exit that no immediate restart follows. A
-// reflex may restart the copy within that time.
+// saveDelay is how long to wait before saving and reporting that a copy has exited, unless it was restarted at once. A
+// self-healing rule may still restart it, and the disk write should not delay that.
 const saveDelay = 10 * time.Millisecond
 
 // runner runs one copy, on one goroutine: it feeds a workload.Supervisor and executes its actions. An exit is handled and
@@ -22,7 +22,7 @@ type runner struct {
 	lease copyLease
 	view  publishedRunnerState
 
-	viewAge reportStaleness // tracks how stale view is; has a lock of its own
+	viewAge reportStaleness // detects that the published state is outdated; has a lock of its own
 
 	// The rest belongs to the runner's goroutine.
 	sup        *workload.Supervisor
@@ -38,19 +38,19 @@ type runner struct {
 	load       dumpLoader
 
 	order             copyOrder
-	pending           *waitingCopyOrder  // the next order, which cannot start yet; nil: none
-	scratch           *scratchCopyConfig // set only for a scratch copy, which tests a backup
-	waited            time.Duration      // how long the current order was pending before it was accepted
+	pending           *waitingCopyOrder  // a new assignment that is waiting for a package, a secret or the like; or nil
+	scratch           *scratchCopyConfig // set only for a temporary copy that tests a backup
+	waited            time.Duration      // how long the current assignment had to wait before it could be applied
 	dependencies      dependencyWait
 	servicesChanged   <-chan struct{} // closed when an awaited address or app may be available; nil if nothing is awaited
 	secretsChanged    <-chan struct{} // closed when an awaited secret may have arrived; nil if nothing is awaited
 	dataInPlace       uint64          // ID of the data that the copy's directory is known to hold
-	hasData           bool            // the copy had volumes when the runner was created; known before its first order
-	flushedGeneration uint64          // the generation whose start has flushed the volumes
+	hasData           bool            // whether the copy has volumes; for use before the runner receives its assignment
+	flushedGeneration uint64          // last generation for which the volumes were synced to disk before starting
 	seededGeneration  uint64          // the generation whose volumes have been filled from their sources
-	prepared          bool            // the package directory is set in order.spec
+	prepared          bool            // the assignment's spec already has the package directory
 
-	lenders []workload.CopyID // the copies whose volumes this copy writes to, as of its latest start or the runner's creation
+	lenders []workload.CopyID // other copies that own a shared volume to which this copy writes
 
 	handle       workload.Handle // nil: the copy does not run
 	exits        <-chan workload.Exit
@@ -83,7 +83,9 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	r.checks.net = &r.net
 
-	if leased != nil { // set the token now, before Manager.Leases or Manager.Ended can see this runner
+	// Record the lease of the adopted singleton right away. Otherwise the Manager could take the lease for unused, and
+	// release it while the copy runs.
+	if leased != nil {
 		r.lease.token = leased.Lease().Token
 	}
 	if main != nil {
@@ -149,7 +151,9 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.dependencies.expired:
 			wake = r.acceptOrDeferOrder(ctx, r.pending.order)
 		case p := <-r.checks.results:
-			if r.load.updates != nil && !r.order.isSelectingCheck(p.result.Check) { // count the check as passed: a program that is loading a dump may not answer
+			// A database that is importing a dump may be too busy to answer, so treat its health checks as passed. Checks
+			// that only decide where traffic goes keep their real result.
+			if r.load.updates != nil && !r.order.isSelectingCheck(p.result.Check) {
 				p.result.Outcome = workload.Passed
 			}
 			if p.instanceCtx == r.checks.instanceCtx {
@@ -177,12 +181,12 @@ func (r *runner) run(ctx context.Context) {
 	r.saveState()
 }
 
-// handleExit handles an exit that no stop requested.
+// handleExit is called when the copy's process exits without the runner having stopped it.
 func (r *runner) handleExit(ctx context.Context, exit workload.Exit) time.Time {
 	if exit.Successor == nil {
 		r.viewAge.noteExit()
 		exit.Fenced = exit.Fenced || r.lease.wasFenced()
-		job := r.order.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // an adopted job may have no order yet
+		job := r.order.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // also check the process's own spec: the assignment may not have arrived yet
 		r.handle, r.heldPorts, r.exitRecordKept = nil, nil, true
 		r.lease.trackInstance(nil)
 		if job || r.order.spec.MayEnd && exit.Succeeded() {
@@ -258,12 +262,13 @@ func (r *runner) restoreState(ctx context.Context) {
 	r.step(ctx, workload.Recalled{Memory: mem})
 }
 
-// saveState saves the supervisor's state for the next agent. It runs after the step's actions, so that no write delays a
-// start. It runs before publish, so that a job's completion is saved before it is reported. See also saveDelay.
+// saveState writes the supervisor's state to disk, for use after a restart of the agent. Call it after starting the copy, so
+// that the write does not delay the start. Call it before updating the copy's report, so that a job is saved as complete
+// before the leader hears of it.
 func (r *runner) saveState() {
 	mem := r.sup.Memory()
 	if mem.Generation == 0 {
-		return // no order has arrived yet
+		return // the runner has no assignment yet, so there is nothing to save
 	}
 	if err := r.store.save(time.Now(), mem); err != nil {
 		r.m.log.Warn("save supervision state", "copy", r.id.String(), "error", err)

@@ -23,25 +23,23 @@ import (
 )
 
 const (
-	scratchPoll = 500 * time.Millisecond // delay between two attempts at a scratch copy's health check
-	// scratchSlowdown is the factor by which a scratch copy, at its low priority, may take longer than a normal copy to pass
-	// its checks.
+	scratchPoll = 500 * time.Millisecond // delay between two attempts at a health check during a restore test
+	// scratchSlowdown multiplies the health check deadline during a restore test, because the test runs at low priority.
 	scratchSlowdown = 3
 	// scratchCommandTimeout bounds the command of intent.Verify.
 	scratchCommandTimeout = time.Hour
-	// firstScratchPort is the first number for a scratch copy's dynamic ports. No port is in use, because the copy has its
-	// own network.
+	// firstScratchPort is the first dynamic port in a restore test. The test has its own network, so no port can be in use.
 	firstScratchPort = 20000
 )
 
-// Scratch is a request to test a backup: an isolated, temporary copy of the app (the scratch copy) runs on the restored data
-// in its directory.
+// Scratch is a request to test a backup. An isolated, temporary copy of the app runs on the restored data.
 type Scratch struct {
 	Assignment topology.Assignment // assignment of the real copy whose backup is tested
 	Command    []string            // verification command, run after the checks pass; may be nil
 	NoRoot     bool                // the mesh has image_root=off
 
-	// HostImage and HostBinds are the image and the mounts that let an app without an image run in a container; see
+	// A restore test always runs in a container, even if the app normally runs directly on the host. For such an app,
+	// HostImage is a stub root file system, and HostBinds mounts the host's system directories into it. See
 	// container.WriteHostImage.
 	HostImage string
 	HostBinds []workload.Bind
@@ -49,14 +47,15 @@ type Scratch struct {
 	Restored func() // called when the copy has all its data, and has passed its checks
 }
 
-// scratchCopyConfig holds what the start of a scratch copy needs: the request, and the package of an app without an image.
+// scratchCopyConfig holds the settings of a runner whose copy exists only to test a backup.
 type scratchCopyConfig struct {
 	Scratch
 	packageDir string // package directory of an app that has no container image
 }
 
-// RunScratch starts a scratch copy as a container with only a loopback network. It lets the copy load its dump, and runs its
-// checks and the command. It returns when the copy has ended. The copy appears in no report.
+// RunScratch tests a backup by running the app on the restored data, in a container without network access. If the backup is
+// a database dump, it is imported first. The app's health checks and its optional verify command must pass. The container is
+// gone when the call returns, and never appears in status reports.
 func (m *Manager) RunScratch(ctx context.Context, req Scratch) error {
 	r, err := m.claimScratchCopy(ctx, req)
 	if err != nil {
@@ -84,7 +83,8 @@ func (m *Manager) RunScratch(ctx context.Context, req Scratch) error {
 	return err
 }
 
-// AwaitNoScratch waits until the scratch copy id, which an earlier agent may have left running, has been stopped.
+// AwaitNoScratch waits until no leftover restore test is running under the given id. An agent that died during a test may
+// have left one.
 func (m *Manager) AwaitNoScratch(ctx context.Context, id workload.CopyID) error {
 	for {
 		m.mu.Lock()
@@ -99,7 +99,8 @@ func (m *Manager) AwaitNoScratch(ctx context.Context, id workload.CopyID) error 
 	}
 }
 
-// claimScratchCopy returns the runner of a scratch copy. A host runs only one restore test at a time.
+// claimScratchCopy reserves an id for the temporary copy of a restore test, and returns its runner. The caller must run only
+// one test at a time.
 func (m *Manager) claimScratchCopy(ctx context.Context, req Scratch) (*runner, error) {
 	id := workload.CopyID(req.Assignment.Placement.Key()).Scratch()
 	if err := m.AwaitNoScratch(ctx, id); err != nil {
@@ -123,12 +124,12 @@ func (m *Manager) releaseScratchCopy(id workload.CopyID) {
 	delete(m.oneOffIDs, id)
 }
 
-// isolatedAssignment returns the assignment of the scratch copy id: it has no network, no lease, and only read-only paths of
-// the host.
+// isolatedAssignment derives the assignment for a restore test from that of the real copy. The test copy gets no network and
+// no lease, and can only read the host paths that it mounts.
 func isolatedAssignment(a topology.Assignment, id workload.CopyID) topology.Assignment {
 	app := &a.Spec
 	app.Singleton, app.Restart.Never, app.Run.Network = false, false, intent.NetworkNone
-	app.Run.Sysctls = nil // some sysctls name network interfaces that the scratch copy lacks
+	app.Run.Sysctls = nil // sysctls may name network interfaces that do not exist in a restore test
 	app.Mounts = maps.Clone(app.Mounts)
 	for path, mount := range app.Mounts {
 		mount.ReadOnly = true
@@ -142,12 +143,12 @@ func isolatedAssignment(a topology.Assignment, id workload.CopyID) topology.Assi
 	return a
 }
 
-// confineScratchCopy adjusts the prepared spec of a scratch copy: it gets a private runtime directory, and an app without an
-// image runs in the host image.
+// confineScratchCopy adjusts the spec so that a restore test cannot disturb the production copy. It gives the test a private
+// runtime directory. An app that normally runs directly on the host is put into a container.
 func (r *runner) confineScratchCopy() {
 	spec := &r.order.spec
 
-	// The runtime directory on the host belongs to the real copy.
+	// The production copy uses the runtime directory on the host, so give the test a tmpfs instead.
 	if path := spec.Settings.RuntimePath(); path != "" {
 		spec.Container.Tmpfs = append(slices.Clip(r.order.app.Run.Tmpfs), intent.Tmpfs{Path: path})
 		spec.Env["RUNTIME_DIRECTORY"] = cmp.Or(spec.Env["RUNTIME_DIRECTORY"], path)
@@ -157,9 +158,8 @@ func (r *runner) confineScratchCopy() {
 		return
 	}
 
-	// Add the login variables: a container gets no USER, and programs such as mariadb-install-db depend on it. A copy's
-	// private user normally has the copy's directory as its home. A container cannot write there, so use its own /tmp
-	// instead.
+	// Set USER, HOME and the other login variables, which containers lack but programs such as mariadb-install-db need. The
+	// default home directory is not writable in the container, so use /tmp.
 	*spec = program.LoginOf(spec.User, r.id, "/tmp").AddTo(*spec)
 
 	r.scratch.packageDir = spec.Package
@@ -171,7 +171,8 @@ func (r *runner) confineScratchCopy() {
 	spec.Package, spec.User, spec.Container.Hostname = r.scratch.HostImage, cmp.Or(spec.User, "nobody"), "localhost"
 }
 
-// hostImageBinds returns the bind mounts of the host's files that a scratch copy needs if its app has no image.
+// hostImageBinds returns the extra mounts needed when a restore test runs a plain host program inside a container. They
+// provide the host's system directories and the app's package and files. In all other cases it returns nil.
 func (r *runner) hostImageBinds(context.Context, bool) ([]workload.Bind, error) {
 	if r.scratch == nil || r.order.app.Run.Image != "" {
 		return nil, nil
@@ -185,7 +186,7 @@ func (r *runner) hostImageBinds(context.Context, bool) ([]workload.Bind, error) 
 	return binds, nil
 }
 
-// volumes returns the provider of the copy's volume directories, which differs for a scratch copy.
+// volumes returns the provider of the copy's volume directories. Restore tests use a simpler one.
 func (r *runner) volumes() Volumes {
 	if r.scratch != nil {
 		return scratchVolumes{r.m.cfg.Volumes}
@@ -193,7 +194,8 @@ func (r *runner) volumes() Volumes {
 	return r.m.cfg.Volumes
 }
 
-// scratchVolumes creates the volume directories of a scratch copy, which the data manager does not track.
+// scratchVolumes implements Volumes for restore tests. It just creates directories, since the data manager does not track
+// temporary data.
 type scratchVolumes struct{ Volumes }
 
 func (v scratchVolumes) Share(_ context.Context, id workload.CopyID, dir, subdir string, _ bool) error {
@@ -205,7 +207,8 @@ func (v scratchVolumes) Share(_ context.Context, id workload.CopyID, dir, subdir
 	return root.MkdirAll(filepath.Join(dir, subdir), 0o755)
 }
 
-// runScratchCopy starts the scratch copy, tests it, and kills it. If the copy has ended by itself, it returns that exit.
+// runScratchCopy starts the temporary copy of a restore test, runs the checks, and then kills the copy. If the process exits
+// prematurely, its exit status is returned.
 func (r *runner) runScratchCopy(ctx context.Context) (ended *workload.Exit, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

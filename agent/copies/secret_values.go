@@ -33,8 +33,8 @@ func moveSecretEnvToSecrets(spec *workload.Spec) {
 	}
 }
 
-// newProbe is senses.NewProbe for a check whose path or headers may contain markers of secrets. Its errors do not reveal the
-// secrets' values.
+// newProbe builds the probe for a health check, replacing secret placeholders in the URL path and headers with their values.
+// Error messages do not reveal those values.
 func newProbe(spec workload.Spec, check intent.Check, target senses.Target) (senses.Probe, error) {
 	marked := check.Path
 	check.Path, check.Headers = spec.Reveal(marked), maps.Clone(check.Headers)

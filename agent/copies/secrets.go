@@ -22,7 +22,7 @@ type Secrets interface {
 	// Get returns a value, or nil while the host does not have it. It returns an error if the
 	// mesh cannot provide the value.
 	Get(name string, version int) ([]byte, error)
-	// Changed returns a channel that is closed when an answer may have changed.
+	// Changed returns a channel that is closed when Get may return a different result.
 	Changed() <-chan struct{}
 	// Redact returns text with the values of an app's secrets masked.
 	Redact(app, text string) string
@@ -52,7 +52,8 @@ func (f *placeholderFiller) secretValue(name string) ([]byte, error) {
 	return f.cfg.Secrets.Get(topology.StoredSecret(name, use), use.Version)
 }
 
-// fillSecrets adds the app's secrets to the order's spec, as far as the host has them.
+// fillSecrets adds the values of the app's secrets to the copy's spec. If one has not arrived yet, it records that the copy
+// must wait.
 func (f *placeholderFiller) fillSecrets() {
 	o := f.o
 	if o.spec.Secrets, o.secretLost = nil, false; len(o.app.Secrets) == 0 {
@@ -90,10 +91,12 @@ func isValidEnvValue(value []byte) bool {
 
 // secretFiles manages the files that hold one copy's secrets. It belongs to the runner's goroutine.
 type secretFiles struct {
-	cfg      *Config
-	id       workload.CopyID
-	exist    bool              // secret files of the copy may exist
-	reserved bool              // the app's files need the secrets directory and its user, even without secrets
+	cfg   *Config
+	id    workload.CopyID
+	exist bool // secret files of the copy may exist
+	// reserved keeps the secrets directory even if the app has no secrets. The app's declared files rely on that directory,
+	// and on the uid that is allocated with it.
+	reserved bool
 	written  []workload.Secret // the secrets that this agent process last wrote to the files
 }
 
@@ -152,9 +155,10 @@ func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) m
 	return kept
 }
 
-// reloadCopy updates the secrets and the files of a running copy from its order, and sends SIGHUP if a.Signal is set.
+// reloadCopy rewrites a running copy's secrets and configuration files without restarting it. It then sends SIGHUP, if
+// requested.
 func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Input {
-	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes r.view
+	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes the published state
 	err := r.order.fault
 	if err == nil {
 		err = r.writeFiles(ctx, true)
@@ -174,13 +178,15 @@ func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Inpu
 	r.checks.resetForNewInstance(ctx)
 	r.checks.makeProbes(r.order)
 	r.m.mu.Lock()
-	r.view.unchecked = served // the copy keeps its connections until a check fails
+	// The reload resets the health checks. If the copy was serving traffic, mark it as "not checked yet", which keeps it in
+	// load balancing until a check fails.
+	r.view.unchecked = served
 	r.m.mu.Unlock()
 	return workload.Reloaded{Signalled: a.Signal}
 }
 
-// secretsOf returns the secrets for a command beside a running copy. An adopted or reloaded
-// instance does not have the current ones in its spec.
+// secretsOf returns the secrets to pass to an exec command in a running copy. It takes them from the assignment where
+// possible. The process's own spec lacks the current values after an agent restart or a reload.
 func (m *Manager) secretsOf(running workload.Spec) []workload.Secret {
 	m.mu.Lock()
 	o, ok := m.orders[running.ID]

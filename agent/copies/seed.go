@@ -23,8 +23,8 @@ type volumeSeed struct {
 	dir         string          // path of the volume inside the directory of ownerCopy
 }
 
-// volumeSeedsOf returns a volumeSeed for each volume of an assignment that declares a source, an owner or a mode, including
-// borrowed volumes.
+// volumeSeedsOf lists the volumes of a copy that need initial content, an owner or a mode. That includes shared volumes that
+// belong to other apps.
 func volumeSeedsOf(a topology.Assignment) (list []volumeSeed) {
 	for _, name := range slices.Sorted(maps.Keys(a.Spec.Volumes)) {
 		v := a.Spec.Volumes[name]
@@ -43,8 +43,8 @@ func volumeSeedsOf(a topology.Assignment) (list []volumeSeed) {
 // maxKeptFiles bounds the file names in an app.files_kept event.
 const maxKeptFiles = 20
 
-// seedVolumes fills the volumes of a copy that is not running from their sources. It must run before the bind mounts are
-// made, whose subdirectories would make a new volume look used.
+// seedVolumes writes the declared initial content into a copy's volumes. The copy must be stopped. Call it before preparing
+// the bind mounts: that step creates subdirectories, which would make a new volume look used.
 func (r *runner) seedVolumes(ctx context.Context, fastRestart bool) error {
 	if fastRestart && r.seededGeneration == r.order.spec.Generation {
 		return nil

@@ -35,7 +35,8 @@ func needsBindMount(v intent.Volume) bool {
 	return v.Path != "" && (v.Shared || v.From != "" || v.ReadOnly || v.File != "")
 }
 
-// dataWaitReason returns why the copy has to wait for the data of a borrowed volume, or "".
+// dataWaitReason explains why the copy cannot start if it mounts another app's volume that is not available on this host.
+// Otherwise it returns "".
 func (o copyOrder) dataWaitReason() string {
 	for _, b := range o.borrowed {
 		if b.Data.ID == 0 {
@@ -45,7 +46,8 @@ func (o copyOrder) dataWaitReason() string {
 	return ""
 }
 
-// volumeBinds returns the binds of the volumes that are shared, borrowed, read-only or one file.
+// volumeBinds returns the bind mounts for volumes that the driver cannot mount in its usual way. These are volumes shared
+// between apps, read-only volumes, and mounts of a single file.
 func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []workload.Bind, err error) {
 	o, volumes := &r.order, r.volumes()
 	if why := o.dataWaitReason(); why != "" {
@@ -77,7 +79,7 @@ func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []wor
 	return binds, nil
 }
 
-// ownersOfWritableVolumes returns the other copies whose volumes this copy borrows for writing.
+// ownersOfWritableVolumes returns the other copies whose volumes this copy mounts for writing.
 func (o copyOrder) ownersOfWritableVolumes() (ids []workload.CopyID) {
 	for _, b := range o.borrowed {
 		if id := workload.CopyID(b.Lender); id != o.id && !o.app.Volumes[b.Volume].ReadOnly && !slices.Contains(ids, id) {
@@ -107,8 +109,9 @@ func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 	return slices.Compact(ids)
 }
 
-// WritersStopped reports whether, according to the reports in survey, every copy that can write to a copy's directory has
-// stopped. runs is the sum of their generations.
+// WritersStopped reports whether all copies that can write to the given copy's directory are stopped, judging by the given
+// reports. It also returns the sum of their generations. That number changes if one of them is started anew, which shows the
+// caller that the data may have changed.
 func (m *Manager) WritersStopped(survey []CopyReport, id workload.CopyID) (runs uint64, stopped bool) {
 	writers := m.copiesWritingToDirOf(id)
 	for _, c := range survey {

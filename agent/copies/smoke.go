@@ -8,7 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// smokeTries is how often a smoke check is tried while it times out on a starved host.
+// smokeTries is the maximum number of attempts at a smoke check. A check is retried only if it timed out because the host
+// was overloaded.
 const smokeTries = 3
 
 // smokeRun is the state of the latest requested run of a copy's smoke checks.
@@ -18,7 +19,7 @@ type smokeRun struct {
 	why string
 }
 
-// beginSmokeChecks runs the order's smoke checks in the background, once for each request.
+// beginSmokeChecks runs the app's smoke checks in the background, if the assignment carries a new request for them.
 func (c *healthChecker) beginSmokeChecks(ctx context.Context, o copyOrder) {
 	if o.smokeID == 0 || o.smokeID == c.smoke.id {
 		return

@@ -7,29 +7,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// How long a runner may work without publishing its state before reports treat that state as stale. exitShownAfter applies
-// after the copy has exited, and stalledAfter otherwise. A runner publishes only after its actions, so that nothing delays a
-// restart.
+// A runner updates its copy's status only after it has finished its current work, so a hung disk or driver leaves the status
+// stale. These constants say how long a runner may be busy before the copy is reported as not ready. The shorter one applies
+// if the process is known to have exited.
 const (
 	exitShownAfter = time.Second
 	stalledAfter   = 10 * time.Second
 )
 
-// The reasons that a copy's report gives while its runner is too busy to publish.
+// The messages that a copy's status shows while its runner is stuck.
 const (
 	exitedWhy  = "it has exited, and its restart waits for the host's disk or driver"
 	stalledWhy = "its state is unknown, because its supervisor waits for the host's disk or driver"
 )
 
-// reportStaleness tracks how long a runner has worked without publishing. A runner that waits for input has a current view. It is
-// safe for concurrent use.
+// reportStaleness detects a stuck runner. It measures how long the runner has been busy without updating its copy's status.
+// Idle time does not count. It is safe for concurrent use.
 type reportStaleness struct {
 	mu     sync.Mutex
-	since  time.Time // start of the runner's unpublished work; zero if its published state is current
+	since  time.Time // since when the runner has been busy without a status update; zero while idle
 	exited bool      // the published state still shows a process that has exited
 }
 
-// beginWork records that the runner starts to work, so its published view may become stale.
+// beginWork starts the timer, unless it is already running.
 func (a *reportStaleness) beginWork() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -44,14 +44,16 @@ func (a *reportStaleness) noteExit() {
 	a.since, a.exited = time.Now(), true
 }
 
-// notePublished records that the runner has just published its state. The runner may go on working.
+// notePublished is called after each status update. It restarts the timer rather than stopping it, because the runner may
+// still get stuck in the rest of its work.
 func (a *reportStaleness) notePublished() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.since, a.exited = time.Now(), false
 }
 
-// endWork notes that the runner waits for input. An exit may be published a moment later; see saveDelay.
+// endWork stops the timer because the runner is idle. If the process has exited and the status does not show that yet, the
+// timer keeps running.
 func (a *reportStaleness) endWork() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -106,7 +106,8 @@ func startFailed(err error) workload.StartFailed {
 	return workload.StartFailed{Kind: workload.FailedNow, Why: err.Error()}
 }
 
-// checkPreconditions checks the order, the package and the ports before a start. This gives a clearer reason than a failed start would.
+// checkPreconditions verifies that the assignment is valid, the package has arrived and the ports are free. That gives a
+// clearer error than a failed start would.
 func (r *runner) checkPreconditions() *workload.StartFailed {
 	o := &r.order
 	if o.fault != nil {

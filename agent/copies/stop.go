@@ -13,15 +13,16 @@ import (
 const (
 	// exitGrace is how long a runner waits for the exit status of a stopped copy.
 	exitGrace = time.Second
-	// maxWithdrawnWait is how long a new order may be pending while the old copy is still certain to be out of load
-	// balancing. The leader takes a copy out before it updates it, and puts it back one second after this limit.
+	// The leader takes a copy out of load balancing before updating it, but puts it back if the update does not begin soon.
+	// maxWithdrawnWait is how long an update may be delayed before the host must assume that this has happened. It is one
+	// second shorter than the leader's timeout.
 	maxWithdrawnWait = 2 * time.Second
 )
 
 // stop stops the copy through the driver and waits for it, when the supervisor asks for
 // that. It blocks only this copy's runner. Manager.Fence kills singletons directly.
 func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
-	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes r.view
+	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes the published state
 	r.outbox.flush()
 	r.publish()
 	r.checks.endInstance()
@@ -50,8 +51,9 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	return workload.StopEnded{Exit: exit}
 }
 
-// awaitStopDelay waits for stop.delay, less the time for which the leader had already taken the copy out of load balancing.
-// That information may arrive after the order. It returns false if ctx ends first.
+// awaitStopDelay gives other hosts time (stop.delay) to stop sending traffic to the copy. Time that the copy has already
+// spent out of load balancing is deducted. The leader may report that time late, so the wait is recalculated on each update.
+// It returns false if ctx ends first.
 func (r *runner) awaitStopDelay(ctx context.Context) bool {
 	services, end := r.m.cfg.Services, time.Now().Add(r.order.app.StopDelay().Std())
 	var passed time.Duration
@@ -73,9 +75,9 @@ func (r *runner) awaitStopDelay(ctx context.Context) bool {
 	}
 }
 
-// flushData flushes the copy's volumes, and those that it borrows for writing, to disk. It runs before the mesh learns of a
-// stop or of a job's end, and before a first start on files that a user may have put there. A restart after a crash skips
-// it.
+// flushData syncs to disk all volumes that the copy can write to, including those of other apps. It is called before a stop
+// or a job's completion is reported. It is also called before the first start, because a user may have just copied files in.
+// A restart after a crash skips it.
 func (r *runner) flushData() {
 	if r.m.cfg.Flush == nil || r.scratch != nil {
 		return
@@ -126,7 +128,8 @@ func (r *runner) stopDuplicates(ctx context.Context) bool {
 		}
 	}
 
-	released := []workload.Net{r.net.Net} // instances may share a network
+	// Release each duplicate's network only once, and never the one that the surviving process uses.
+	released := []workload.Net{r.net.Net}
 	for _, h := range r.duplicates {
 		if n := r.m.nets[h]; !slices.Contains(released, n) {
 			r.m.releaseNet(r.id, n)
@@ -137,8 +140,8 @@ func (r *runner) stopDuplicates(ctx context.Context) bool {
 	return true
 }
 
-// stopUnfencedSingleton stops a singleton that a driver has started without a keeper process, because nothing would stop it when
-// its lease expires.
+// stopUnfencedSingleton stops a singleton right after its start if the driver cannot enforce leases. Nothing would kill such
+// a process when its lease expires.
 func (r *runner) stopUnfencedSingleton(ctx context.Context, h workload.Handle) workload.Input {
 	why := errors.New("this driver cannot run singletons")
 	if err := h.Stop(ctx, 0, 0); err != nil {

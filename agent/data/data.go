@@ -1,7 +1,8 @@
 //go:build linux
 
-// Package data owns the data of a host's copies. It moves data between hosts, starts a copy on its own
-// data or not at all, and decides which data is overwritten, kept or deleted. DESIGN.md explains the lineage.
+// Package data manages the persistent data of a host's copies. It moves data between hosts, and refuses to start a copy on
+// missing or wrong data. It also decides when old data is overwritten, retained or deleted. DESIGN.md explains how it tracks
+// which version of the data is newer.
 package data
 
 import (
@@ -31,15 +32,15 @@ const DirName = ".data"
 // Config configures a Keeper.
 type Config struct {
 	Host string // name of this host
-	// Dir is the Keeper's own directory, on the same file system as the copies' directories. It is created when it is
-	// needed.
+	// Dir holds this package's metadata and incoming transfers. It must be on the same file system as the copies'
+	// directories. It is created on demand.
 	Dir     string
 	Dirs    workload.Dirs
 	Removed *removed.Store
 	// Purge is the driver's Purge, which removes the files of a copy.
 	Purge func(context.Context, workload.CopyID) error
-	// Earlier calls the function clear if a copy's directory belongs to an earlier app of the same name. created is the Raft
-	// index at which the current app was declared.
+	// Earlier checks whether a copy's directory was left by a deleted app of the same name. If so, it runs the given cleanup
+	// function. The second argument identifies the current app, by the Raft index of its creation.
 	Earlier func(id workload.CopyID, created uint64, clear func() error) error
 	// Source returns the HTTP client and URL with which a transfer's data is fetched from another host.
 	Source func(host string, id uint64) (client *http.Client, url string, err error)
@@ -49,7 +50,8 @@ type Config struct {
 	Mirrors mirrors.Config
 	// Usage returns the last measurement of a copy's files.
 	Usage func(workload.CopyID) Usage
-	// Runs reports whether a copy runs in the generation of its placement.
+	// Runs reports whether the placed copy is running, and its process was started for this placement rather than an older
+	// one.
 	Runs func(topology.Placement) bool
 	// Changed is called after a significant change of Reports, Checkpoints or Inventory.
 	// It must not block.
@@ -67,8 +69,8 @@ type Keeper struct {
 	log  *slog.Logger
 	wake chan struct{} // signalled when the assignments or a data marker change; capacity 1
 
-	unsavedNotes map[string]transferRecord        // records that recordCopiesThatMayLeave has yet to write, by path; used only by Run
-	measured     map[keptDataDir]diskUsageCounter // the sizes of kept data; only Run uses it
+	unsavedNotes map[string]transferRecord        // transfer records that still have to be written to disk, by path; used only by Run
+	measured     map[keptDataDir]diskUsageCounter // cached sizes of retained data directories that no copy uses; used only by Run
 
 	dirMu   sync.Mutex // held while a copy's directory is inspected or changed; locked before mu
 	markers markerStore
@@ -180,7 +182,8 @@ func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments, pull
 	k.recordCopiesThatMayLeave(s)
 }
 
-// updateCheckpoints updates the markers and the result of Checkpoints, and reports whether that result has changed.
+// updateCheckpoints inspects the volumes of all assigned copies and saves their state to disk. It reports whether there is
+// anything new to send to the leader.
 func (k *Keeper) updateCheckpoints() bool {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -244,7 +247,8 @@ func (k *Keeper) transferDoneFilePath(id uint64) string {
 	return filepath.Join(k.incomingTransferDir(id), doneFile)
 }
 
-// completedTransfer returns the note of a transfer, and reports whether all its data has arrived on this host.
+// completedTransfer reads the record that is written when all data of a transfer has arrived on this host. It returns false
+// if there is none for this copy.
 func (k *Keeper) completedTransfer(id workload.CopyID, transfer uint64) (n transferRecord, ok bool) {
 	ok = transfer != 0 && durable.Read(k.transferDoneFilePath(transfer), fileFormat, &n) == nil && n.copyID() == id
 	return n, ok

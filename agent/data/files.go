@@ -26,7 +26,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
 
-// stateDir is the name of STATE_DIR in a copy's directory. A user's path names STATE_DIR by the same word.
+// stateDir is the subdirectory that a copy sees as $STATE_DIR. Users address it like a volume, as in "state/app.db".
 const stateDir = "state"
 
 // resolveVolumePath splits a user's path into the directory of its volume, relative to the copy's directory, and the path
@@ -69,8 +69,9 @@ func (k *Keeper) localAssignment(id workload.CopyID) (a topology.Assignment, mov
 	return s.Assignments[i], isCopyDataMoving(s, id), nil
 }
 
-// prepareCopyDir does to a copy's directory what the copy's first start would do. Otherwise a user could read data that is
-// not the copy's, or write files that the start removes.
+// prepareCopyDir readies a copy's directory before a user uploads or downloads files. It removes stale data and installs
+// newly transferred data, as starting the copy would. Otherwise a download could return the wrong data, and an upload could
+// be wiped by the next start.
 func (k *Keeper) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
 	id := assignedCopyID(a)
 	if err := k.Claim(ctx, id, a.Created); err != nil {
@@ -85,7 +86,9 @@ func (k *Keeper) prepareCopyDir(ctx context.Context, a topology.Assignment) erro
 	if settled() {
 		return nil
 	}
-	if err := k.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() { // go on if only a volume is missing, so that the user can still copy files
+	// Ignore the error if the directory is the right one but has lost a volume. The user may be about to upload that
+	// volume's files.
+	if err := k.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() {
 		return err
 	}
 	return nil
@@ -200,8 +203,8 @@ func (k *Keeper) writeFiles(ctx context.Context, id workload.CopyID, p string, r
 	return k.flushUploadedFiles(a, dir)
 }
 
-// flushUploadedFiles makes the files that a user has written to a volume durable. a is the assignment of
-// the volume's copy from before the write.
+// flushUploadedFiles syncs a volume's directory after an upload. Pass the copy's assignment from before the upload. It fails
+// if the copy's data has been moved or replaced since then.
 func (k *Keeper) flushUploadedFiles(a topology.Assignment, dir string) error {
 	id := assignedCopyID(a)
 	if now, moving, err := k.localAssignment(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
@@ -230,7 +233,9 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	}
 	defer own.Close()
 
-	info, err := own.Lstat(stateDir) // take the owner from STATE_DIR: with an image, only it belongs to the copy's user
+	// Give the new volume the same owner as the state subdirectory. For a container, the copy's top directory does not
+	// belong to the app's user.
+	info, err := own.Lstat(stateDir)
 	if err != nil {
 		if info, err = own.Stat("."); err != nil {
 			return err
@@ -271,7 +276,7 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	return own.Rename(temp, dir)
 }
 
-// makeCopyDir opens the directory of a copy. If there is none, it creates one with the owner that a transfer would give it.
+// makeCopyDir opens a copy's directory, creating it if necessary. The driver chooses the uid and gid of a new directory.
 func (k *Keeper) makeCopyDir(a topology.Assignment) (*os.Root, error) {
 	spec := workload.Spec{ID: assignedCopyID(a), User: a.Spec.Run.User}
 	dir := k.cfg.Dirs.CopyDir(spec.ID)

@@ -21,11 +21,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// Inventory lists the data on a host: the lineage of each copy's data, the kept data, and the free space.
+// Inventory describes the data on a host for the leader: the history of each copy's data, the old data that is being
+// retained, and the free disk space.
 type Inventory struct {
 	Lineages []topology.CopyLineage
-	// Kept lists the entries of removed/, and the directories of copies that are not placed on this host. Only the leader
-	// knows which of those directories still hold their copy's current data.
+	// Kept lists the data that no copy on this host uses. That is the content of the trash directory (removed/), plus the
+	// directories of copies that are not assigned here at present. The latter may still be needed; only the leader knows.
 	Kept []topology.KeptData
 	Free int64 // free disk space in bytes, rounded down so that it seldom changes
 }
@@ -67,13 +68,14 @@ func (k *Keeper) updateDataInventory() {
 	}
 }
 
-// keptDataDir is a directory with kept data, which no copy on this host uses, before its size is measured.
+// keptDataDir is a data directory that no copy on this host uses, but that has not been deleted yet. Its size fields are
+// left zero.
 type keptDataDir struct {
 	path string
 	topology.KeptData
 }
 
-// removedCopyDirs returns the entries of removed/ that belong to a copy or to its mirror, the newest first.
+// removedCopyDirs returns the data directories and mirrors in the trash directory, newest first.
 func (k *Keeper) removedCopyDirs() (list []keptDataDir) {
 	for _, e := range slices.Backward(k.cfg.Removed.List()) {
 		n, mirror := strings.CutSuffix(e.Part, mirrorPart)
@@ -84,8 +86,8 @@ func (k *Keeper) removedCopyDirs() (list []keptDataDir) {
 	return list
 }
 
-// measureKeptData returns the kept data in dirs with its size, and skips copies' directories that have no files. It measures
-// each directory only once. After maxMeasuredFiles files it leaves the remaining directories to its next call.
+// measureKeptData computes the size of each unused data directory, and leaves out the empty directories of unassigned
+// copies. Sizes are cached. After maxMeasuredFiles files, it defers the remaining directories to its next call.
 func (k *Keeper) measureKeptData(dirs []keptDataDir) (list []topology.KeptData) {
 	before, budget := k.measured, maxMeasuredFiles
 	k.measured = map[keptDataDir]diskUsageCounter{}
@@ -108,8 +110,8 @@ func (k *Keeper) measureKeptData(dirs []keptDataDir) (list []topology.KeptData) 
 	return list
 }
 
-// keptDataIDOfCopy returns the ID under which the data in a copy's directory is listed as kept data. The data keeps that ID
-// when it moves to removed/.
+// keptDataIDOfCopy returns the ID that "ganglion volume list" shows for a copy's directory once it is unused. The ID stays
+// the same when the directory moves to the trash.
 func (k *Keeper) keptDataIDOfCopy(id workload.CopyID, m dataMarker) string {
 	return topology.KeptID(k.cfg.Host, id.String(), strconv.FormatUint(m.ID, 10), string(m.Lineage))
 }
@@ -122,7 +124,7 @@ func (k *Keeper) lineageOf(e removed.Entry) topology.Lineage {
 	return topology.ParseLineage(k.cfg.Removed.Label(e).Lineage)
 }
 
-// removedEntryByKeptID returns the entry of removed/ that has this kept-data ID.
+// removedEntryByKeptID looks up an entry of the trash directory by the ID that "ganglion volume list" shows.
 func (k *Keeper) removedEntryByKeptID(id string) (removed.Entry, bool) {
 	list := k.cfg.Removed.List()
 	if i := slices.IndexFunc(list, func(e removed.Entry) bool { return k.keptDataIDOfEntry(e) == id }); i >= 0 {
@@ -133,8 +135,8 @@ func (k *Keeper) removedEntryByKeptID(id string) (removed.Entry, bool) {
 
 var errNotKept = errors.New("the data is no longer kept (ganglion volume list)")
 
-// findKeptData returns the entry of removed/ for a kept-data ID. If that data is still in the directory of a copy, it is moved
-// to removed/ first.
+// findKeptData finds unused data by its ID, and returns its entry in the trash directory. Data that is still in a copy's
+// directory is moved to the trash first.
 func (k *Keeper) findKeptData(ctx context.Context, kept string) (removed.Entry, error) {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -156,8 +158,8 @@ func (k *Keeper) findKeptData(ctx context.Context, kept string) (removed.Entry, 
 	return removed.Entry{}, errNotKept
 }
 
-// Needs reports whether data in removed/ must not be deleted yet. That is so if a copy is about to start on that data, or if
-// the dump that replaces the data has not been loaded yet.
+// Needs reports whether data in the trash directory must not be deleted yet. That is so if a copy is about to start on that
+// data, or is still importing the dump that replaces it.
 func (k *Keeper) Needs(e removed.Entry) bool {
 	s, _ := k.currentAssignments()
 	id := k.keptDataIDOfEntry(e)

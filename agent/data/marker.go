@@ -36,16 +36,16 @@ type dataMarker struct {
 	Lineage    topology.Lineage    `json:"lineage,omitempty"` // identity and history of the data; empty while a volume is missing
 }
 
-// markerStore reads and writes the markers of a host's copies, and compares them with the directories and with the mesh's
-// checkpoints. Keeper.dirMu guards it.
+// markerStore manages one small metadata file for each copy, which says what data the copy's directory holds. Comparing it
+// with the volumes and with the leader's record reveals lost or rolled-back data. Keeper.dirMu guards it.
 type markerStore struct {
 	cfg     *Config
-	sizedAt map[workload.CopyID]time.Time        // when each copy's size and last write time were last put into a checkpoint
-	issued  map[workload.CopyID]topology.Lineage // the lineage that advanceLineage last saved for each copy, in this process
+	sizedAt map[workload.CopyID]time.Time        // when each copy's disk usage was last recorded; limits the rate of updates
+	issued  map[workload.CopyID]topology.Lineage // the data history that this agent process last saved for each copy
 }
 
-// assignmentOf returns the assignment of a copy with the wanted data. If s has none, the result
-// names only the copy and the data.
+// assignmentOf finds the assignment that has both the given copy and the given data. If there is none, it returns a stub
+// with only those two set.
 func assignmentOf(s topology.HostAssignments, id workload.CopyID, want topology.Data) topology.Assignment {
 	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id && a.Data == want })
 	if i < 0 {
@@ -56,7 +56,8 @@ func assignmentOf(s topology.HostAssignments, id workload.CopyID, want topology.
 
 func assignedCopyID(a topology.Assignment) workload.CopyID { return workload.CopyID(a.Placement.Key()) }
 
-// readFromDisk returns the marker of a copy as it is on disk, or the zero marker.
+// readFromDisk reads the metadata file of a copy's data directory. It returns the zero value if the file is missing or
+// unreadable.
 func (ms *markerStore) readFromDisk(id workload.CopyID) (m dataMarker) {
 	if durable.Read(ms.cfg.copyFilePath(id, idSuffix), fileFormat, &m) != nil {
 		return dataMarker{}
@@ -64,7 +65,7 @@ func (ms *markerStore) readFromDisk(id workload.CopyID) (m dataMarker) {
 	return m
 }
 
-// copyIDs returns the copies that have a marker.
+// copyIDs lists the copies that have a metadata file on this host.
 func (ms *markerStore) copyIDs() (ids []workload.CopyID) {
 	list, _ := os.ReadDir(ms.cfg.Dir) // the directory may not exist
 	for _, e := range list {
@@ -76,12 +77,13 @@ func (ms *markerStore) copyIDs() (ids []workload.CopyID) {
 	return ids
 }
 
-// newTimelineID returns a random timeline ID. It is above all Raft indexes, which serve as the timeline IDs of transfers.
+// newTimelineID returns a random ID for a new branch of a copy's data history, like a timeline in PostgreSQL. Branches
+// created by transfers use Raft indexes as IDs, so the top bit is set to avoid collisions.
 func newTimelineID() uint64 { return rand.Uint64() | 1<<63 }
 
-// nextLineage returns the lineage for the present state of a copy's data. Normally that is the next position on the marker's
-// timeline. If this process did not write the marker, it forks a new timeline: the marker may come from a restored disk, and
-// its next positions may already have been used.
+// nextLineage returns the data's history, extended by one version for its present state. It normally increments a counter.
+// If the saved history predates this agent process, it starts a new branch instead. The disk may have been rolled back, in
+// which case the next counter values have already been used.
 func (ms *markerStore) nextLineage(id workload.CopyID, m dataMarker) topology.Lineage {
 	if ms.issued[id] == m.Lineage {
 		return m.Lineage.Next()
@@ -89,7 +91,8 @@ func (ms *markerStore) nextLineage(id workload.CopyID, m dataMarker) topology.Li
 	return m.Lineage.Fork(newTimelineID())
 }
 
-// advanceLineage saves a copy's marker with the result of nextLineage, and returns it. After an error it returns m unchanged.
+// advanceLineage adds a new version to the history of a copy's data, and saves it in the copy's metadata file. It returns
+// the new metadata, or the old on an error.
 func (ms *markerStore) advanceLineage(id workload.CopyID, m dataMarker) (dataMarker, error) {
 	next := m
 	next.Lineage = ms.nextLineage(id, m)
@@ -100,8 +103,8 @@ func (ms *markerStore) advanceLineage(id workload.CopyID, m dataMarker) (dataMar
 	return next, nil
 }
 
-// read returns the data marker of a copy. A lost or damaged marker is rebuilt from the mesh's checkpoint, if there is one,
-// since a checkpoint proves that this host has held the data.
+// read returns the metadata of a copy's data directory. If the file is missing or damaged, it is rebuilt from what this host
+// last reported to the leader. That is safe because such a report proves that the data was on this host.
 func (ms *markerStore) read(a topology.Assignment) (m dataMarker, err error) {
 	path := ms.cfg.copyFilePath(assignedCopyID(a), idSuffix)
 	err = durable.Read(path, fileFormat, &m)
@@ -111,7 +114,9 @@ func (ms *markerStore) read(a topology.Assignment) (m dataMarker, err error) {
 		return m, fmt.Errorf("find out which data %s has: %w", assignedCopyID(a), err)
 	case m.ID != 0 || a.Checkpoint.Serial == 0:
 		return m, nil
-	case !damaged: // no marker file: leave the checkpoint empty, since the host's files may be older
+	// The file is missing, perhaps because the disk was restored from an old backup. Recover only the data's ID, and do not
+	// assume that the data is as recent as the leader believes.
+	case !damaged:
 		return dataMarker{ID: a.Data.ID}, nil
 	}
 	m = dataMarker{ID: a.Data.ID, Checkpoint: a.Checkpoint}
@@ -119,20 +124,21 @@ func (ms *markerStore) read(a topology.Assignment) (m dataMarker, err error) {
 	return m, nil
 }
 
-// update inspects the volumes of a copy, and saves its marker if that has changed. If starts is set, the copy is about to
-// start, which counts as a change. The returned marker is valid even if it could not be saved.
+// update inspects a copy's volumes, and rewrites its metadata file if anything has changed. A copy that is about to start
+// always counts as a change. The returned metadata is valid even if it could not be saved.
 func (ms *markerStore) update(a topology.Assignment, held dataMarker, starts bool) (dataMarker, error) {
 	id, mesh, c, lineage := assignedCopyID(a), a.Checkpoint, held.Checkpoint, held.Lineage
 	if held.ID != a.Data.ID {
 		c, lineage = topology.Checkpoint{}, ""
 	}
 
-	// A marker that is behind the mesh's checkpoint means that the files were replaced by older ones.
+	// The version on disk is older than, or different from, the one that this host last reported to the leader. So the disk
+	// was rolled back, and writes may be lost.
 	if c.Serial < mesh.Serial || c.Serial == mesh.Serial && c.Nonce != mesh.Nonce {
 		c, lineage = mesh, lineage.Fork(newTimelineID())
 		c.Loss = newDataLoss("the files of " + ms.cfg.Host + " were older than the mesh's record, as after a restore from a backup")
 	} else if c.Serial == 0 {
-		c = mesh // start from the mesh's checkpoint, which describes the data from before a move
+		c = mesh // no local record yet, as after a move: continue from the leader's record
 	}
 
 	loss := c.Loss
@@ -141,7 +147,7 @@ func (ms *markerStore) update(a topology.Assignment, held dataMarker, starts boo
 	}
 	if c.Missing != "" {
 		lineage = ""
-	} else if lineage == "" || c.Loss != loss { // begin a new lineage: the files may not descend from any known state
+	} else if lineage == "" || c.Loss != loss { // the files may be unrelated to any earlier version, so start a new data history
 		lineage = a.Lineage.Anew(newTimelineID())
 	}
 
@@ -167,8 +173,9 @@ func (ms *markerStore) update(a topology.Assignment, held dataMarker, starts boo
 
 func newDataLoss(why string) topology.Loss { return topology.Loss{Nonce: rand.Uint32(), Why: why} }
 
-// inspectVolumes returns the checkpoint c, updated with which volumes of a copy hold files and which are missing. A missing volume
-// stays missing until it holds files again, because a driver may have recreated its directory.
+// inspectVolumes records in the given checkpoint which volumes contain files, and which have lost their directory. A lost
+// volume counts as recovered only once it contains files. An empty directory is not enough, because the driver may simply
+// have recreated it.
 func (ms *markerStore) inspectVolumes(id workload.CopyID, app intent.App, c topology.Checkpoint) topology.Checkpoint {
 	before := c
 	c.Filled, c.Missing = "", ""
@@ -178,7 +185,9 @@ func (ms *markerStore) inspectVolumes(id workload.CopyID, app intent.App, c topo
 		if gone && !before.Missing.Has(dir) {
 			c.Loss = newDataLoss("its directory " + dir + " was missing on " + ms.cfg.Host)
 		}
-		if err == nil && !before.Filled.Has(dir) { // otherwise a power cut could leave a marker for a directory that never reached the disk
+		// Sync the directory before recording that it has files. If only that record survived a power cut, the volume would
+		// be reported as lost.
+		if err == nil && !before.Filled.Has(dir) {
 			_ = flushDirAndParents(filepath.Join(ms.cfg.Dirs.CopyDir(id), dir))
 		}
 		switch {
@@ -204,9 +213,9 @@ func readOneDirEntry(dir string) error {
 	return err
 }
 
-// updateAll updates the data markers of all assigned copies, and returns the checkpoints that the mesh has not recorded. It
-// returns only checkpoints that are saved on disk. Otherwise the mesh could get ahead of the disk, and after a restart the
-// host would look as if it had been restored from a backup.
+// updateAll refreshes the metadata files of all assigned copies, and returns the new data versions to report to the leader.
+// A version is returned only after it is saved locally. If the leader knew a version that the disk lacks, a restarted agent
+// would wrongly conclude that the disk had been rolled back.
 func (ms *markerStore) updateAll(s topology.HostAssignments, hasArrived func(workload.CopyID, topology.Data) bool) (checkpoints []topology.CopyCheckpoint) {
 	for id, at := range ms.sizedAt {
 		if time.Since(at) >= checkpointEvery {
@@ -219,10 +228,11 @@ func (ms *markerStore) updateAll(s topology.HostAssignments, hasArrived func(wor
 			continue
 		}
 		m, err := ms.read(a)
-		// A marker is normally written when a copy starts. Write it here for a copy that got its first volume while running.
+		// The metadata file is normally created when a copy starts. Create it here if a running copy has just been given its
+		// first volume.
 		adopt := m.ID < a.Data.ID && a.Data.Origin == topology.DataFound && ms.cfg.Runs(a.Placement)
 		if err != nil || m.ID != a.Data.ID && !adopt {
-			continue // the copy's next start handles this marker
+			continue // the metadata is unreadable or for other data; the copy's next start deals with it
 		}
 		if m, err = ms.update(a, m, false); err != nil {
 			ms.cfg.Logger.Debug("save a checkpoint", "error", err)

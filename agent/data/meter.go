@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// measureEvery is how often a host checks which apps are due to be measured. maxMeasuredFiles bounds the files that are
-	// visited in one such check, and for one app.
+	// measureEvery is the time between two passes of the disk usage meter. maxMeasuredFiles is the number of files after
+	// which a pass stops. The scan of a single app has the same limit.
 	measureEvery     = 2 * time.Second
 	maxMeasuredFiles = 20_000
-	// An app is measured again after measureEvery, and then after twice as long each time, up to maxMeasureInterval.
-	// Measuring never takes more than 1/measureTimeShare of the time.
+	// The time between two scans of an app's files doubles after each scan, up to maxMeasureInterval. The pause after a scan
+	// is also at least measureTimeShare times as long as the scan, which keeps the load low.
 	maxMeasureInterval = 5 * time.Minute
 	measureTimeShare   = 1000
-	// maxVolumeMeasureInterval replaces maxMeasureInterval for an app with volumes: if its host is lost, the last report
-	// says how old the data is.
+	// maxVolumeMeasureInterval is the shorter limit for apps with volumes. A scan also finds the time of the last write. If
+	// the host dies, users need that time to be accurate to judge what they have lost.
 	maxVolumeMeasureInterval = 20 * time.Second
 )
 
@@ -45,8 +45,8 @@ type Meter struct {
 	copies      atomic.Pointer[map[workload.CopyID]Usage]
 }
 
-// NewMeter returns a Meter for the copies below dirs. keeps reports whether an app has volumes, and scratch returns the
-// directories with an app's scratch files.
+// NewMeter returns a Meter for the copies below the given directories. The scratchDirs callback returns where an app's
+// containers store the files that they write outside volumes.
 func NewMeter(dirs []string, keeps func(app string) bool, scratch func(app string) []string) *Meter {
 	return &Meter{dirs: dirs, apps: map[string]*measuredApp{}, hasVolumes: keeps, scratchDirs: scratch}
 }
@@ -168,7 +168,8 @@ func (a *measuredApp) measureScratchFiles(dirs []string) int {
 	return t.files
 }
 
-// largestDir returns the deepest directory that holds nearly as many bytes as the largest one.
+// largestDir pinpoints where the disk space went. It returns the most specific directory that is at least 90% as big as the
+// biggest one. For example, it returns /var/log rather than /var if logs make up nearly all of /var.
 func (t *diskUsageCounter) largestDir() string {
 	most, best := t.Bytes/10, ""
 	for _, size := range t.bytesByDir {

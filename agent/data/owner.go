@@ -24,11 +24,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// Only this file replaces, sets aside and deletes the data of copies and mirrors.
+// All code that replaces, trashes or deletes the data of copies and mirrors is in this source file.
 
-// Overwrites implements mirrors.Owner. It reports whether arriving data may overwrite a mirror. That is allowed if the
-// arriving data equals the mirror's or descends from it. If one side has no lineage, as in earlier releases, it is allowed
-// unless the copy has lost writes since the mirror was taken.
+// Overwrites reports whether an incoming update may replace a mirror's contents. That is safe if the update is the same
+// version of the data or a later one. Earlier releases recorded no data history. If only one side has a history, the mirror
+// is protected if it predates a loss of data on the source. It implements mirrors.Owner.
 func (k *Keeper) Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
 	mirror := topology.ParseLineage(held.Label)
 	if mirror == "" || arriving == "" {
@@ -38,17 +38,17 @@ func (k *Keeper) Overwrites(o topology.MirrorOrder, held transfer.MirrorState, a
 	return r == topology.RelationOlder || r == topology.RelationSame
 }
 
-// mirrorPart is the suffix of removed.Entry.Part for a mirror.
+// mirrorPart is appended to the copy's number to name a mirror in the trash directory, as in "0-mirror".
 const mirrorPart = "-mirror"
 
-// SetMirrorAside implements mirrors.Owner: it moves a mirror's tree to removed/. It must not lock dirMu, because
+// SetMirrorAside moves a mirror's files to the trash directory. It implements mirrors.Owner. It must not lock dirMu, because
 // installTransferredData holds that lock while it waits for the mirror.
 func (k *Keeper) SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error {
 	return k.moveTreeToRemoved(tree, id.App, strconv.Itoa(id.N)+mirrorPart, topology.ParseLineage(st.Label))
 }
 
-// moveTransferToRemoved moves the files of a complete transfer that was never installed to removed/. They are kept because
-// they may have been the copy's current data.
+// moveTransferToRemoved disposes of data that arrived completely but was never used. The files go to the trash directory
+// instead of being deleted, because they may have been the copy's latest data.
 func (k *Keeper) moveTransferToRemoved(n transferRecord) error {
 	if err := k.moveTreeToRemoved(filepath.Join(k.incomingTransferDir(n.ID), transfer.Data), n.App, strconv.Itoa(n.N), n.Lineage); err != nil {
 		return err
@@ -66,13 +66,13 @@ func (k *Keeper) moveTreeToRemoved(tree, app, part string, l topology.Lineage) e
 	return k.cfg.Removed.Labelling(app, part, removed.Label{Lineage: string(l)}, func() error { return k.cfg.Removed.Remove(root, filepath.Base(tree), app, part) })
 }
 
-// moveCopyDirToRemoved moves the directory of a stopped copy to removed/. The caller holds dirMu.
+// moveCopyDirToRemoved moves a stopped copy's directory to the trash directory (removed/). The caller holds dirMu.
 func (k *Keeper) moveCopyDirToRemoved(ctx context.Context, id workload.CopyID) error {
 	return k.removeCopyData(id, func() error { return k.cfg.Dirs.ReplaceDir(ctx, id, "") })
 }
 
-// removeCopyData calls remove, with which a driver moves a copy's directory to removed/. It labels that entry with the
-// data's ID and lineage, and deletes the copy's marker.
+// removeCopyData runs a callback that moves a copy's directory to the trash. It labels the trash entry with the data's ID
+// and history, so that the data can be recovered. It then deletes the copy's metadata file.
 func (k *Keeper) removeCopyData(id workload.CopyID, remove func() error) error {
 	defer wakeup.Send(k.wake)
 	var label removed.Label
@@ -91,9 +91,9 @@ func (k *Keeper) removeCopyData(id workload.CopyID, remove func() error) error {
 
 var errTransferFilesGone = errors.New("the files of the transfer are gone")
 
-// installTransferredData replaces the directory of a stopped copy by the data of a complete transfer. It saves the data
-// marker before the final rename. If the transfer's files are gone after a crash, the marker thus shows whether they were
-// installed or lost.
+// installTransferredData replaces a stopped copy's directory with newly received data. It writes the transfer's ID to the
+// copy's metadata file before the final rename. A retry after a crash may find the received files gone. If the metadata has
+// that ID, they were installed; otherwise they are lost.
 func (k *Keeper) installTransferredData(ctx context.Context, id workload.CopyID, want topology.Data) (dataMarker, error) {
 	n, _ := k.completedTransfer(id, want.ID)
 	tree := filepath.Join(k.incomingTransferDir(want.ID), transfer.Data)
@@ -118,8 +118,8 @@ func (k *Keeper) installTransferredData(ctx context.Context, id workload.CopyID,
 	return m, k.cfg.Dirs.ReplaceDir(ctx, id, tree)
 }
 
-// moveMirrorOrKeptDataTo moves a transfer's data to the path tree, if its source is a mirror or kept data on this host and has not
-// been moved yet.
+// moveMirrorOrKeptDataTo handles a transfer whose source is already on this host, either as a mirror or in the trash
+// directory. It moves those files to destDir. For other transfers, or if the files were moved before, it does nothing.
 func (k *Keeper) moveMirrorOrKeptDataTo(ctx context.Context, n transferRecord, tree string) error {
 	if n.Mirror != 0 {
 		return k.Mirrors.Take(ctx, n.copyID(), n.Mirror, tree)
@@ -134,11 +134,11 @@ func (k *Keeper) moveMirrorOrKeptDataTo(ctx context.Context, n transferRecord, t
 	if err := program.MoveDir(e.Path, tree); err != nil {
 		return err
 	}
-	return k.cfg.Removed.Delete(e) // the files have moved, so this deletes only the entry's label
+	return k.cfg.Removed.Delete(e) // the files are gone from the trash, so this only removes their metadata
 }
 
-// Claim prepares a copy's directory for the app that was declared at the Raft index created. It sets aside the files that a
-// deleted app of the same name has left there.
+// Claim keeps a new app from inheriting the files of a deleted app of the same name, by moving them to the trash. The new
+// app is identified by the Raft index of its creation.
 func (k *Keeper) Claim(ctx context.Context, id workload.CopyID, created uint64) error {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -153,8 +153,9 @@ func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, cre
 		return nil
 	}
 
-	// Purge the data of an earlier app of this name, unless the Raft log has been recovered since. A recovered log may lack
-	// an app, which should find its data when it is declared again.
+	// Data that is older than the app belongs to a deleted app of the same name, so purge it. The exception is a disaster
+	// recovery in between, which can lose apps from the Raft log. A user who declares such an app again expects to get its
+	// data back.
 	if m := k.markers.readFromDisk(id); m.ID != 0 && m.ID < created && topology.Recoveries(m.ID) == topology.Recoveries(created) {
 		if err := purge(); err != nil {
 			return err
@@ -163,8 +164,7 @@ func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, cre
 	return k.cfg.Earlier(id, created, purge)
 }
 
-// Purge removes the files of a copy by calling the given function. The parameter before is a Raft index: data that the copy
-// got at or after that index is kept.
+// Purge removes a copy's files by means of the given function, but only if the data is older than the given Raft index.
 func (k *Keeper) Purge(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -202,7 +202,8 @@ func (k *Keeper) Clear(dirs []string) error {
 	return errors.Join(errs...)
 }
 
-// Delete permanently deletes the kept data with this ID, unless a copy still needs it.
+// Delete permanently deletes an old data directory that this host has retained, given its ID. It fails if a copy still needs
+// that data.
 func (k *Keeper) Delete(ctx context.Context, id string) error {
 	defer wakeup.Send(k.wake)
 	e, err := k.findKeptData(ctx, id)

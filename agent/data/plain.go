@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
-// Plain implements workload.Dirs for a driver that does not. Each copy has the directory Apps/<app>/<n>, which belongs to
-// the user of this process.
+// Plain is the fallback implementation of workload.Dirs, used if the driver has none. Each copy gets the directory <app>/<n>
+// below a common root, owned by the agent's user.
 type Plain struct {
 	Apps    string
 	Removed *removed.Store

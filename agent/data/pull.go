@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// minPassInterval is the shortest wait between two copy passes of a transfer that has caught up with its running copy.
-	// The wait is also at least as long as the last pass took.
+	// minPassInterval is the minimum pause between two incremental syncs, once the transfer has caught up and the app is
+	// still running at the source. The pause also lasts at least as long as the previous sync.
 	minPassInterval = 2 * time.Second
 	// The back-off after a failed pass grows from firstRetry to maxRetry.
 	firstRetry = 500 * time.Millisecond
 	maxRetry   = 4 * time.Second
-	// failureGrace is how long passes must have failed before that is reported.
+	// failureGrace is how long a transfer may keep failing before the error is reported to the leader.
 	failureGrace = 30 * time.Second
 )
 
@@ -37,19 +37,19 @@ const (
 	maxPasses      = 6
 )
 
-// transferRecord is the record of a transfer on disk, also called its note. It names the copy, and the destination and the
-// source of the data.
+// transferRecord describes a data transfer on disk: whose data it is, where it comes from, and which host receives it.
 type transferRecord struct {
 	App string `json:"app"`
 	N   int    `json:"n"`
-	Era uint64 `json:"era"` // the mesh's era; written only because earlier releases compare it
+	Era uint64 `json:"era"` // counter of the mesh's restores from backup; only earlier releases read it
 	ID  uint64 `json:"id"`
 	To  string `json:"to"`
-	// Mirror is the ID of the mirror on this host that has the data of a complete transfer.
+	// Mirror is set if the transfer's source is a mirror on this host. It is the ID of that mirror, whose files will become
+	// the copy's data.
 	Mirror uint64 `json:"mirror,omitempty"`
-	// Kept is the ID of the kept data on this host that a complete transfer uses.
+	// Kept is set if the transfer's source is old data in this host's trash directory. It is the ID of that data.
 	Kept string `json:"kept,omitempty"`
-	// Lineage is the lineage of the data at its source.
+	// Lineage identifies which version of the data was transferred, together with its history.
 	Lineage topology.Lineage `json:"lineage,omitempty"`
 }
 
@@ -59,14 +59,15 @@ func transferRecordOf(era uint64, o topology.TransferOrder) transferRecord {
 
 func (n transferRecord) copyID() workload.CopyID { return workload.CopyID{App: n.App, N: n.N} }
 
-// inboundTransfer fetches the data of one copy to this host, in passes.
+// inboundTransfer fetches the data of one copy to this host. It works in passes, like repeated runs of rsync. The app is
+// stopped only for the last pass.
 type inboundTransfer struct {
 	k     *Keeper
 	note  transferRecord
 	id    workload.CopyID
 	ended chan struct{} // closed when run has returned
 
-	// Only run uses these fields.
+	// These fields belong to the transfer's own goroutine, and need no lock.
 	mirrorUnusable bool   // the copy's mirror on this host cannot be used for this transfer
 	comparedMirror uint64 // ID of the local mirror for which a comparison of its files was requested
 	passes         int
@@ -76,7 +77,7 @@ type inboundTransfer struct {
 
 	mu           sync.Mutex
 	order        topology.TransferOrder
-	orderChanged chan struct{} // closed when order changes
+	orderChanged chan struct{} // closed when the leader's instruction changes
 	stopped      bool
 	obs          topology.TransferObs
 	receiver     *transfer.Receiver // the receiver of the running pass; nil between passes
@@ -86,7 +87,8 @@ func newInboundTransfer(k *Keeper, n transferRecord, o topology.TransferOrder) *
 	return &inboundTransfer{k: k, note: n, id: n.copyID(), order: o, orderChanged: make(chan struct{}), ended: make(chan struct{})}
 }
 
-// update gives the transfer the leader's newest order for it.
+// update passes on the leader's latest instruction for the transfer. The only change that matters is whether the final sync
+// is requested.
 func (p *inboundTransfer) update(o topology.TransferOrder) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,7 +98,8 @@ func (p *inboundTransfer) update(o topology.TransferOrder) {
 	}
 }
 
-// notifyOrderChanged wakes run, which then reads the order again. It is called with mu held.
+// notifyOrderChanged wakes the transfer's goroutine after the leader's instruction has changed or the transfer was stopped.
+// The caller holds mu.
 func (p *inboundTransfer) notifyOrderChanged() {
 	close(p.orderChanged)
 	p.orderChanged = make(chan struct{})
@@ -154,7 +157,8 @@ func (p *inboundTransfer) run(ctx context.Context) {
 	}
 }
 
-// step runs one pass, if one is needed. It returns the time until the next pass is due.
+// step syncs the files from the source once, unless the transfer is already complete. It returns the delay before the next
+// sync.
 func (p *inboundTransfer) step(ctx context.Context, order topology.TransferOrder, updated <-chan struct{}) (delay time.Duration) {
 	if _, ok := p.k.completedTransfer(p.id, p.note.ID); ok {
 		p.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Done, o.Why = true, true, "" })
@@ -199,8 +203,9 @@ func (p *inboundTransfer) step(ctx context.Context, order topology.TransferOrder
 	return max(minPassInterval, took)
 }
 
-// handleFailure logs a failed pass and returns the back-off. It reports the error only if it is permanent or has lasted for
-// failureGrace, because the leader then ends the transfer. A restart of an agent takes less time than that.
+// handleFailure logs a failed sync and returns the retry delay. The leader aborts a transfer as soon as it hears of an
+// error. So a possibly transient error is reported only after failureGrace, which is long enough to ride out a restart of
+// the source's agent.
 func (p *inboundTransfer) handleFailure(order topology.TransferOrder, err error) (delay time.Duration) {
 	p.k.log.Info("fetch data of a copy", "copy", p.id.String(), "from", order.From, "error", err)
 	if p.failingSince.IsZero() {
@@ -224,8 +229,8 @@ func (p *inboundTransfer) completeWithoutData() error {
 	return p.markComplete()
 }
 
-// isReadyForLastPass reports whether the copy may be stopped after this pass: the next pass will be short, or passes have
-// stopped shrinking. before is the bytes of the previous pass, -1 if there was none.
+// isReadyForLastPass reports whether it is time to stop the app for the final sync: the next pass will be short, or passes
+// have stopped shrinking. previousBytes is -1 after the first pass.
 func isReadyForLastPass(passes int, took time.Duration, received, before int64) bool {
 	return took <= lastPassTarget || passes >= maxPasses || before >= 0 && received > before/2
 }
@@ -241,10 +246,10 @@ func waitForUpdate(ctx context.Context, updated <-chan struct{}, d time.Duration
 	}
 }
 
-// errOrderChanged cancels a pass because the transfer's order has changed.
+// errOrderChanged cancels a running sync because the leader has sent a new instruction for the transfer.
 var errOrderChanged = errors.New("there is another order")
 
-// runPass runs one pass. It ends early if the transfer's order changes.
+// runPass syncs the files from the source once. It ends early if the leader sends a new instruction for the transfer.
 func (p *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder, updated <-chan struct{}) (transfer.Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -266,7 +271,7 @@ func (p *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder,
 	return res, err
 }
 
-// receiveFromHost runs one pass from another host.
+// receiveFromHost downloads the files that have changed on the source host since the previous sync.
 func (p *inboundTransfer) receiveFromHost(ctx context.Context, o topology.TransferOrder, from string) (transfer.Result, error) {
 	client, url, err := p.k.cfg.Source(from, o.ID)
 	if err != nil {
@@ -302,7 +307,8 @@ func (p *inboundTransfer) receiveFromHost(ctx context.Context, o topology.Transf
 	return res, err
 }
 
-// lineageHeaderRecorder is an http.RoundTripper that remembers the lineage label in the header of the last response.
+// lineageHeaderRecorder is an http.RoundTripper that captures the response header in which the source host says which
+// version of the data it is sending.
 type lineageHeaderRecorder struct {
 	http.RoundTripper
 	last atomic.Pointer[string]

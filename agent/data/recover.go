@@ -20,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// fetch runs one pass of a transfer from its source: a backup, kept data, a mirror or another host. A mirror on this host
-// stays a mirror until the copy is placed here, so that an aborted transfer does not destroy it.
+// fetch syncs a transfer's files once. The source is a backup, retained old data, a mirror, or the copy's current host. The
+// files of a local mirror are not moved yet, so that the mirror survives if the transfer is aborted.
 func (p *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (transfer.Result, error) {
 	mirrorKeeper := p.k.Mirrors
 	p.note.Mirror, p.note.Lineage = 0, o.Source.Lineage
@@ -41,9 +41,11 @@ func (p *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (
 		return p.receiveFromHost(ctx, o, holder.Host)
 	}
 
-	// If this host holds a mirror of the copy, updating the mirror takes the place of a pass.
+	// If this host already has a mirror of the copy, bring that up to date instead of downloading everything again.
 	if mirror := mirrorKeeper.Whole(p.id); mirror != 0 && !p.mirrorUnusable {
-		if p.comparedMirror != mirror { // compare the files of a mirror that will go live: the source cannot see damage in them
+		// The app is going to run on this mirror, so verify its contents against the source once. A normal update fetches
+		// only the source's changes, and would miss corruption on this host.
+		if p.comparedMirror != mirror {
 			mirrorKeeper.Distrust(p.id, mirror)
 			p.comparedMirror = mirror
 		}
@@ -57,8 +59,8 @@ func (p *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (
 	return p.receiveFromHost(ctx, o, o.From)
 }
 
-// fetchKeptData runs one pass of a transfer whose source is kept data. Kept data on this host stays in removed/ until the copy
-// is placed.
+// fetchKeptData prepares a recovery from old data that a host has retained in its trash directory. Data on another host is
+// downloaded. Data on this host stays in the trash until the leader assigns the copy here.
 func (p *inboundTransfer) fetchKeptData(ctx context.Context, o topology.TransferOrder) (res transfer.Result, err error) {
 	tree := filepath.Join(p.k.incomingTransferDir(o.ID), transfer.Data)
 	if from := o.Source.Holder.Host; from != p.k.cfg.Host {
@@ -122,8 +124,8 @@ func (p *inboundTransfer) setProgress(done, total int64) {
 	p.obs.Bytes, p.obs.Total = done, total
 }
 
-// markComplete marks the transfer as done. If its data is a mirror or kept data on this host, the files of earlier passes are
-// removed first.
+// markComplete records on disk that the transfer is done. If the data will be taken from a local mirror or from the trash,
+// any files downloaded earlier are deleted first. Otherwise they could be installed in its place.
 func (p *inboundTransfer) markComplete() error {
 	if in := p.k.incomingTransferDir(p.note.ID); p.note.Mirror != 0 || p.note.Kept != "" {
 		if err := errors.Join(transfer.Remove(in), durable.MkdirAll(in, 0o700)); err != nil {
@@ -133,7 +135,8 @@ func (p *inboundTransfer) markComplete() error {
 	return p.k.cfg.saveJSON(p.k.transferDoneFilePath(p.note.ID), p.note)
 }
 
-// Promised implements mirrors.Owner. It reports whether a complete transfer has reserved the mirror as its copy's data.
+// Promised reports whether a mirror is about to become a copy's live data, and so must be left as it is. It implements
+// mirrors.Owner.
 func (k *Keeper) Promised(id workload.CopyID, mirror uint64) bool {
 	return k.hasTransferRecord(func(n transferRecord) bool { return n.copyID() == id && n.Mirror == mirror })
 }

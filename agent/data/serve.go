@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// ErrNotOrdered means that this host's assignments have no such transfer to the caller.
+// ErrNotOrdered is returned when another host asks for data that the leader has not instructed this host to send to it.
 var ErrNotOrdered = errors.New("no transfer of data to that host is under way here")
 
 // Serve returns the HTTP handler from which the named host fetches the transfer with this ID. The current assignments must
@@ -77,19 +77,25 @@ func (k *Keeper) copyDataHandler(ctx context.Context, a topology.Assignment) (ht
 		if err := k.prepareCopyDataLocked(ctx, id, want); err != nil {
 			return nil, err
 		}
-	case stepClear: // the copy was to start empty and never started here, so any files are older data
+	// The copy is meant to start with empty volumes, and has not started yet. Any files in its directory are stale, so do
+	// not send them.
+	case stepClear:
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "the copy has no data yet", http.StatusGone)
 		}), nil
 	case stepLose:
 		return nil, fmt.Errorf("the data of %s, which was moved to this host, is not here", id)
-	case stepAdopt: // the copy has run since before its app had volumes, or has never run
+	// The directory has no metadata for this data yet, because the copy never ran or got its volumes after it started. Send
+	// whatever is there.
+	case stepAdopt:
 	}
 
 	if held = k.markers.readFromDisk(id); held.ID != want.ID {
 		return dirTransferHandler(dir, ""), nil
 	}
-	if own, err := k.forkLineageIfInherited(id, held); err == nil { // a move transfers all writes of the current timeline, so label it as whole
+	// After a move, this host makes no further writes to the data. So mark the version as including every write that this
+	// host has made.
+	if own, err := k.forkLineageIfInherited(id, held); err == nil {
 		held.Lineage = own.Lineage.Whole()
 	}
 	return dirTransferHandler(dir, held.Lineage), nil
@@ -115,8 +121,9 @@ func (k *Keeper) mirrorDataHandler(id workload.CopyID, mirror uint64) http.Handl
 	})
 }
 
-// forkLineageIfInherited makes sure that a copy's lineage is on a timeline that this agent process started. If it is not, it
-// forks the lineage and saves the marker. It returns the resulting marker.
+// forkLineageIfInherited starts a new branch of a copy's data history, unless this agent process has written the current
+// version itself. That keeps version numbers unique even if the disk was rolled back while no agent ran. It returns the
+// updated metadata.
 func (k *Keeper) forkLineageIfInherited(id workload.CopyID, m dataMarker) (dataMarker, error) {
 	if k.markers.issued[id] == m.Lineage {
 		return m, nil
@@ -125,7 +132,8 @@ func (k *Keeper) forkLineageIfInherited(id workload.CopyID, m dataMarker) (dataM
 	return k.markers.advanceLineage(id, m)
 }
 
-// Source implements mirrors.Owner. It returns the directory and lineage of a copy's data for a mirror round or a backup.
+// Source returns the directory and version of a copy's data, for a mirror update or a backup to read from. It implements
+// mirrors.Owner.
 func (k *Keeper) Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (mirrors.Source, error) {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -140,7 +148,9 @@ func (k *Keeper) Source(id workload.CopyID, want topology.Data, mirror topology.
 	}
 
 	if len(a.Spec.Volumes) > 0 {
-		held, _ = k.markers.update(a, held, false) // ignore a failed save: forkLineageIfInherited below saves a new lineage
+		// A failed save can be ignored here. If the data's history has changed, it is saved again below, and that error is
+		// returned.
+		held, _ = k.markers.update(a, held, false)
 	}
 	if err := k.checkMissingVolume(id, held); err != nil {
 		return mirrors.Source{}, err
@@ -152,12 +162,13 @@ func (k *Keeper) Source(id workload.CopyID, want topology.Data, mirror topology.
 		delete(k.markers.issued, id)
 	}
 
-	held.Lineage = cmp.Or(held.Lineage, a.Lineage.Anew(newTimelineID())) // an unplaced copy's data that an earlier release left has no lineage yet
+	// Earlier releases recorded no data history, and it is added only for assigned copies. Start one now if it is missing.
+	held.Lineage = cmp.Or(held.Lineage, a.Lineage.Anew(newTimelineID()))
 	held, err = k.forkLineageIfInherited(id, held)
 	return mirrors.Source{Dir: k.cfg.Dirs.CopyDir(id), Lineage: held.Lineage, Serial: held.Checkpoint.Serial, Bytes: k.cfg.Usage(id).Bytes}, err
 }
 
-// Advance implements mirrors.Owner. It moves the lineage of a copy's data to its next position, and saves it.
+// Advance increments the version of a copy's data, saves it, and returns it. It implements mirrors.Owner.
 func (k *Keeper) Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error) {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()

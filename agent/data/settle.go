@@ -30,8 +30,8 @@ const (
 	stepLose                      // the copy's assigned data is missing from this host
 )
 
-// nextDataPrepStep decides what must happen to a copy's directory before the copy starts. heldDataID is the ID of the data
-// in that directory, or 0 if unknown. arrived means that a transfer of the assigned data to this host is complete.
+// nextDataPrepStep decides what must happen to a copy's directory before the copy starts. dataIDOnDisk identifies the data
+// in that directory, and is 0 if unknown.
 func nextDataPrepStep(a topology.Assignment, heldDataID uint64, arrived bool) dataPrepStep {
 	switch want := a.Data; {
 	case want.ID == 0: // an app without volumes
@@ -40,7 +40,8 @@ func nextDataPrepStep(a topology.Assignment, heldDataID uint64, arrived bool) da
 		return stepPlace
 	case heldDataID == want.ID:
 		return stepNone
-	case a.Checkpoint.Serial > 0: // this host had the data before, so the data is lost
+	// This host has reported having the assigned data, but the directory now holds something else. So the data is lost.
+	case a.Checkpoint.Serial > 0:
 	case want.Origin == topology.DataFound:
 		return stepAdopt
 	case want.Origin == topology.DataEmpty:
@@ -49,8 +50,8 @@ func nextDataPrepStep(a topology.Assignment, heldDataID uint64, arrived bool) da
 	return stepLose
 }
 
-// Settle puts the wanted data into the directory of a stopped copy. If the data is not here, it
-// fails and the copy must not start.
+// Settle makes sure that a stopped copy's directory holds the data that the leader has assigned to it. It fails if this host
+// does not have that data; the copy must not start then.
 func (k *Keeper) Settle(ctx context.Context, id workload.CopyID, want topology.Data) error {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -83,7 +84,9 @@ func (k *Keeper) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, 
 		}
 	}
 
-	if todo == stepLose && len(a.Spec.Volumes) == 0 { // without volumes, no marker could record what is missing
+	// Lost data is normally recorded for each volume, which blocks the start below. This app declares no volumes, so fail
+	// right here.
+	if todo == stepLose && len(a.Spec.Volumes) == 0 {
 		return &workload.StartError{ID: id, Err: fmt.Errorf("its data is not on this host%s", k.missingDataRemedies(id))}
 	}
 	if todo == stepLose && a.Checkpoint.Serial == 0 {
@@ -112,7 +115,8 @@ func (k *Keeper) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, 
 	return nil
 }
 
-// checkMissingVolume returns an error, with remedies, if the marker says that a volume of the copy is missing.
+// checkMissingVolume returns an error if the copy's metadata shows that a volume has been lost. The error lists the ways to
+// recover.
 func (k *Keeper) checkMissingVolume(id workload.CopyID, m dataMarker) error {
 	dir := m.Checkpoint.Missing.First()
 	if dir == "" {
@@ -135,8 +139,8 @@ func (k *Keeper) missingDataRemedies(id workload.CopyID) topology.Remedies {
 	}
 	r.Backup = r.Backup || slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return o.Copy == r.Copy })
 
-	// Do not suggest a backup for an app with peers. Only the leader knows whether the other copies are ready, and whether a
-	// restore would overwrite their data.
+	// For a clustered app, leave "restore a backup" out of the advice. A restore could overwrite newer data on the other
+	// copies, and only the leader knows their state.
 	if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == r.Copy && a.Spec.HasPeers() }) {
 		r.Backup = false
 	}
@@ -165,8 +169,8 @@ func removeIncomingTransfer(dir string) error {
 	return transfer.Remove(dir)
 }
 
-// installArrivedTransfers puts transferred data in place as soon as it arrives, even for copies that are stopped, because later
-// assignments may not name those copies.
+// installArrivedTransfers moves completely received data into the copies' directories, without waiting for the copies to
+// start. A stopped copy may be dropped from later assignments, which would leave its data stuck in the staging directory.
 func (k *Keeper) installArrivedTransfers(ctx context.Context, s topology.HostAssignments) {
 	for _, a := range s.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}

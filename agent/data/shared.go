@@ -21,9 +21,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WithLenders returns the assignments, plus one for each unplaced lender whose data is on this host. A lender is a copy
-// whose volume another app borrows; it may be unplaced if it is a job between runs. The added assignments describe only the
-// data.
+// WithLenders adds stub assignments so that all shared volumes in use on this host are tracked. A copy can mount a volume
+// whose owner has no assignment at present, such as a job between two runs. Each such owner gets a stub that describes only
+// its data.
 func WithLenders(placed []topology.Assignment) []topology.Assignment {
 	all := slices.Clip(placed)
 	for i := range placed {
@@ -47,9 +47,9 @@ func WithLenders(placed []topology.Assignment) []topology.Assignment {
 	return all
 }
 
-// Share prepares a directory in a volume of the given copy to be mounted, by that copy or by others. dir is the volume's
-// path in the copy's directory, and subdir may be empty. Share fails if the copy's currently assigned data is not on this
-// host. starts means that a copy is about to start on the volume, which counts as a change of the data.
+// Share creates the directory to mount for a volume of the given copy. Other copies may mount it too. volumeDir is relative
+// to the copy's directory, and subdir is optional. It fails if this host lacks the copy's data. With copyIsStarting, it also
+// records that the data is about to change.
 func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
 	a, _, err := k.localAssignment(id)
 	if err != nil || a.Data.ID == 0 {
@@ -68,7 +68,7 @@ func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir stri
 	if held.ID != a.Data.ID {
 		return errors.New("it is being replaced")
 	}
-	held, _ = k.markers.update(a, held, false) // a full disk must not prevent a start
+	held, _ = k.markers.update(a, held, false) // ignore a failure to save the metadata: a full disk must not prevent a start
 	if err := k.checkMissingVolume(id, held); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
@@ -128,7 +128,8 @@ func openOrCreateSubdir(parent *os.Root, name string) (*os.Root, error) {
 	return parent.OpenRoot(name)
 }
 
-// borrowedVolumeAt returns the borrowed volume of a copy that has the directory dir, as resolveVolumePath returns it.
+// borrowedVolumeAt checks whether one of a copy's volumes really belongs to another app, and if so returns where it comes
+// from. The volume is given by its directory, such as "volumes/media".
 func borrowedVolumeAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
 	i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return a.Spec.VolumeDir(b.Volume) == dir })
 	if i < 0 {
@@ -137,10 +138,11 @@ func borrowedVolumeAt(a topology.Assignment, dir string) (topology.Borrowed, boo
 	return a.Borrowed[i], true
 }
 
-// withBorrowedVolume calls use with the directory that a copy sees in a volume that it borrows from another app.
+// withBorrowedVolume gives the callback access to a shared volume that belongs to another app. The callback gets the same
+// directory that the copy mounts.
 func (k *Keeper) withBorrowedVolume(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, use func(*os.Root) error) error {
 	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
-	before, moving, _ := k.localAssignment(id) // Share below reports the error if the volume's owner is not on this host
+	before, moving, _ := k.localAssignment(id) // ignore the error: if the owner is not on this host, preparing the mount fails below
 	switch {
 	case writes && v.ReadOnly:
 		return fmt.Errorf("volume %s is read-only for app %s; copy the files to %s:%s", b.Volume, a.Spec.Name, id, path.Join(path.Base(b.Dir), v.Subdir))

@@ -19,9 +19,9 @@ import (
 // tidyEvery is how often a Keeper cleans up after copies that have moved and transfers that have ended.
 const tidyEvery = 20 * time.Second
 
-// recordCopiesThatMayLeave writes a .sent record for each copy that may move away with its data, or start elsewhere from a
-// mirror or backup. The later cleanup needs the record, because this host may miss the assignments that stop such a copy if
-// newer ones follow at once. A write that fails on a full disk is retried at each call.
+// recordCopiesThatMayLeave writes a .sent file for each copy that may end up on another host, through a move or a recovery
+// from a mirror or backup. The periodic cleanup uses these files to find old directories. It cannot rely on seeing the move
+// in the assignments, because a host can skip intermediate versions of them. Failed writes are retried on the next call.
 func (k *Keeper) recordCopiesThatMayLeave(s topology.HostAssignments) {
 	mayLeave := func(key topology.CopyKey) {
 		if path := k.cfg.copyFilePath(workload.CopyID(key), sentSuffix); !exists(path) {
@@ -140,8 +140,9 @@ func (p *dataLocations) forCopy(id workload.CopyID) topology.CopyData {
 	return topology.CopyData{}
 }
 
-// cleanUpEndedTransfer cleans up after an ended transfer, whose record n is stored at path. The argument at is where the
-// leader says the copy's data is now. A leader of an earlier release may leave at.Number zero.
+// cleanUpEndedTransfer decides what to do with the files of a finished transfer, based on where the leader says the copy's
+// data is now. It installs them, moves them to the trash, or deletes them. A leader of an earlier release may leave
+// location.Number zero.
 func (k *Keeper) cleanUpEndedTransfer(ctx context.Context, path string, n transferRecord, at topology.CopyData) error {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -161,7 +162,7 @@ func (k *Keeper) cleanUpEndedTransfer(ctx context.Context, path string, n transf
 		return os.Remove(path)
 	case here && (at.Number == n.ID || at.Number == 0 && held.ID <= n.ID && !isAssignedHere(s, id)): // the transfer holds the copy's current data: install it, though the copy does not run
 		return k.prepareCopyDataLocked(ctx, id, topology.Data{ID: n.ID, Origin: topology.DataMoved})
-	case at.Number != 0 && at.Number < n.ID: // the copy has kept its earlier data, so discard the transfer
+	case at.Number != 0 && at.Number < n.ID: // the move was abandoned and the copy still uses its original data
 		return removeIncomingTransfer(filepath.Dir(path))
 	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id && a.Data.ID == n.ID }):
 		return nil

@@ -55,8 +55,8 @@ func (l *Log) Keep(next *slog.Logger) *slog.Logger {
 
 type skipLogCaptureKey struct{}
 
-// Unkept returns a context whose log lines no Log keeps. Use it for a log message that is not a constant, and so may contain
-// secrets.
+// Unkept returns a context that keeps log messages out of bug reports. Use it when a message is not a constant, and so may
+// contain secrets.
 func Unkept(ctx context.Context) context.Context {
 	return context.WithValue(ctx, skipLogCaptureKey{}, true)
 }
@@ -125,7 +125,8 @@ func (h handler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// redactAttr returns the part of a log attribute's value that a bug report may show, whichever package has logged it.
+// redactAttr returns a form of a log attribute that is safe for a bug report. It keeps numbers, times and the values of
+// allow-listed keys, and omits other text.
 func redactAttr(key string, v slog.Value) string {
 	if err, ok := v.Any().(error); ok {
 		return redactError(err)

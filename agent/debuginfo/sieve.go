@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
-// omitted replaces text that a bug report must not contain.
+// omitted is the placeholder for redacted text in a bug report.
 const omitted = "(omitted)"
 
 // JSON encodes v for a bug report. It keeps numbers, times and map keys, and omits all text except that of allow-listed
@@ -22,7 +22,8 @@ func JSON(v any) ([]byte, error) {
 	return json.MarshalIndent(redact(reflect.ValueOf(v), false), "", " ")
 }
 
-// Event encodes an event for a bug report, on one line, redacted like JSON. An event of an unknown type gets no data.
+// Event encodes an event for a bug report as one line of JSON. Text in its payload is redacted unless the field is
+// allow-listed. The payload of an unknown event type is dropped.
 func Event(e events.Event) ([]byte, error) {
 	data, _ := e.Payload() // nil on an error
 	var err error

@@ -1,5 +1,6 @@
-// Package failing finds the versions of apps whose requests mostly fail at this host's ingress. A host reports request
-// counts only for those versions. Of the other apps, it names the ones that have recently served a request.
+// Package failing detects app versions for which most requests fail at this host's ingress. The host sends request counts to
+// the leader only for those versions. For healthy apps, it reports just the names of those that have recently served a
+// request.
 package failing
 
 import (
@@ -17,8 +18,9 @@ import (
 )
 
 const (
-	// The ingress's request counts are read every readInterval. After the routes or their copies change, the counts are read
-	// each second for the duration eagerFor, because ganglion apply returns soon after such a change.
+	// readInterval is the normal time between two polls of the ingress's request counters. After a deployment changes the
+	// routing, they are polled every second; eagerFor is how long that lasts. The aim is to catch a broken version while
+	// "ganglion apply" is still waiting.
 	readInterval = 10 * time.Second
 	eagerFor     = 30 * time.Second
 
@@ -26,7 +28,8 @@ const (
 	halfLife = 10 * time.Second
 	// minFailures is the number of failures below which nothing is reported.
 	minFailures = 5
-	// servedFor is how long a successful request is evidence that an app works. It outlasts two checks of the notifier.
+	// servedFor is how long an app is reported as working after a successful request. It spans at least two of the leader's
+	// alert checks, so that they cannot miss the recovery.
 	servedFor = 45 * time.Second
 	// forgetAfter is how long a version must get no requests before its period of failures is forgotten. Its state is then
 	// unknown: it counts neither as failing nor as working.
@@ -41,10 +44,10 @@ type appVersion struct{ app, version string }
 type versionHistory struct {
 	bad, all float64   // recent failed and total requests, weighted by their age
 	seen     time.Time // time of the last reading that had new requests
-	served   time.Time // time of the last reading with a successful request, outside a failing period
+	served   time.Time // when a request was last seen to succeed; zero while the version is failing
 
 	// The remaining fields describe the current period in which most requests have failed.
-	first, last time.Time // start of the period, and its last failure; first is zero if there is no such period
+	first, last time.Time // when the current streak of failures began and was last extended; zero start if none
 	counts      topology.Failing
 	hanging     uint64
 }
@@ -123,7 +126,8 @@ type Findings struct {
 	Served, Outliers []string
 }
 
-// Findings returns the findings of the last reading, which was taken at now.
+// Findings summarises the latest request counts: which app versions are failing, which apps work, and which copies the
+// ingress has ejected. Pass the time at which those counts were read.
 func (t *Tracker) Findings(now time.Time) Findings {
 	f := Findings{Failing: t.Reports()}
 	for key, tr := range t.tracks {

@@ -21,7 +21,8 @@ import (
 const (
 	// pollEvery is how often Config.File is polled if it cannot be watched.
 	pollEvery = 500 * time.Millisecond
-	// maxWaiting bounds the queue of unchecked records. Gossip repeats dropped ones.
+	// maxWaiting limits the queue of gossiped freeze and thaw messages that await a signature check. Dropping one is
+	// harmless, because gossip sends it again.
 	maxWaiting = 64
 	// maxRequestFile is the size limit of the file that requests a freeze.
 	maxRequestFile = 64 << 10
@@ -39,7 +40,8 @@ type Config struct {
 	// loss of power.
 	Load func() ([][]byte, error)
 	Save func([][]byte) error
-	// Damaged sets the saved records aside after an error. If it is nil, they are overwritten.
+	// Damaged is called if some saved records are invalid, so that the corrupt file can be set aside. Without this callback,
+	// the next Save overwrites the file.
 	Damaged func(error) error
 	// File is the path of a file whose existence requests a freeze, as an operator's last resort. The Keeper reads and
 	// removes it. If File is empty, there is no such file.
@@ -66,8 +68,9 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Keeper holds this host's view of the freeze. It saves each change before it takes effect, except that a freeze takes
-// effect even on a full disk. Its methods may be called from any goroutine, before, during and after Run.
+// Keeper tracks on this host whether an operator has paused (frozen) automatic actions. It saves each change before applying
+// it. A freeze is applied even if it cannot be saved. Its methods may be called from any goroutine, whether or not Run is
+// active.
 type Keeper struct {
 	cfg   Config
 	inbox chan []byte
@@ -121,7 +124,7 @@ func (k *Keeper) load(records [][]byte) error {
 	return k.cfg.Damaged(fmt.Errorf("load freeze: %w", err))
 }
 
-// View returns the current freeze. It never blocks.
+// View returns a snapshot of which automatic actions are currently paused. It never blocks.
 func (k *Keeper) View() *View { return k.view.Load() }
 
 // Changed returns a channel that is closed at the next change. Call it before View.
@@ -138,8 +141,8 @@ func (k *Keeper) Freeze(apps []string, hard bool) (*View, error) {
 	return k.FreezeUntil(apps, hard, 0, "")
 }
 
-// FreezeUntil is like Freeze, with a Unix time from which the leader may thaw, or 0 for never. It never shortens an
-// earlier freeze. user names the requester.
+// FreezeUntil pauses automatic actions like Freeze, but with an expiry in Unix seconds, after which the leader resumes them.
+// Zero means no expiry. An existing freeze is never shortened. The requester's name is recorded with the freeze.
 func (k *Keeper) FreezeUntil(apps []string, hard bool, until int64, user string) (*View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -170,14 +173,16 @@ func (k *Keeper) Records() [][]byte {
 	return k.set.encode()
 }
 
-// Digest returns a hash that is equal on hosts with the same records.
+// Digest returns a hash of the freeze and thaw commands that this host knows. Two hosts compare hashes to find out whether
+// they need to sync.
 func (k *Keeper) Digest() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.set.digest()
 }
 
-// digest returns a hash of the records. It omits their signatures, because two leaders may have signed the same thaw.
+// digest hashes the freeze and thaw commands in the set. Signatures are left out: after an election, the same command can
+// exist with two different signatures.
 func (s recordSet) digest() string {
 	sum := sha256.New()
 	for _, r := range s.all() {
@@ -294,7 +299,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			if retryTimer = nil; !k.retrySave() {
 				retryTimer = time.After(saveRetryInterval)
 			} else if k.cfg.File != "" {
-				signal(there) // check the request file again: it was kept while saving failed
+				signal(there) // the freeze is now saved, so the file that requested it can be processed and removed
 			}
 		case b := <-k.inbox:
 			if err := k.Merge([][]byte{b}); err != nil {

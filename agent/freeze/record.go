@@ -1,5 +1,5 @@
-// Package freeze implements the freeze (S8), which stops automatic actions. Any host may freeze
-// by itself; a thaw needs a leader to commit it. See DESIGN.md.
+// Package freeze lets an operator pause the mesh's automatic actions (a freeze) and resume them (a thaw). Any host can
+// freeze without a leader. A thaw must be committed by the leader. See DESIGN.md.
 package freeze
 
 import (
@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// MaxRecord bounds a record as it is stored and spread, in bytes.
+	// MaxRecord is the maximum size in bytes of an encoded freeze or thaw command, including its signature.
 	MaxRecord = 1024
-	// maxEpoch bounds the accepted epochs, so that a higher one always exists.
+	// maxEpoch is the limit on the sequence numbers of incoming commands. Lifting a freeze takes a higher number, so the
+	// counter must be kept far from overflowing.
 	maxEpoch = 1 << 62
 
 	signingPurpose = "freeze"
 )
 
-// Record is one freeze, or one thaw.
+// Record is an operator's command to pause automatic actions (a freeze) or to resume them (a thaw).
 type Record struct {
 	Epoch uint64   `cbor:"1,keyasint"`
 	Thaw  bool     `cbor:"2,keyasint,omitempty"`
@@ -35,16 +36,17 @@ type Record struct {
 	User string `cbor:"7,keyasint,omitempty"`
 }
 
-// Signed is a Record with its signature: that of the host for a freeze, or that of the mesh's CA for a thaw. It is immutable.
+// Signed is an immutable Record with its signature. Any host may pause automatic actions, so such a record is signed with
+// that host's key. Only the leader may resume them, so that record is signed by the mesh's CA.
 type Signed struct {
 	Record Record
 	body   []byte
-	cert   []byte // certificate of the signing host; empty for a thaw
+	cert   []byte // certificate of the signing host; empty if the mesh's CA signed the record
 	sig    []byte
 	key    []byte // the public key in cert
 }
 
-// wireRecord is the form in which a Signed is stored and sent to other hosts.
+// wireRecord is the CBOR form of a signed freeze or thaw command, used on disk and between hosts.
 type wireRecord struct {
 	Body []byte `cbor:"1,keyasint"`
 	Cert []byte `cbor:"2,keyasint,omitempty"`
@@ -81,7 +83,8 @@ func signFreeze(id *trust.Identity, r Record) (*Signed, error) {
 	return s, nil
 }
 
-// SealThaw returns the encoded thaw record for a committed epoch, signed by the mesh's CA.
+// SealThaw creates the command that resumes automatic actions, and signs it with the mesh's CA key. The command lifts all
+// freezes whose sequence number (epoch) is below the given one. The leader must have committed that number first.
 func SealThaw(a trust.Authority, epoch uint64, by, user string) ([]byte, error) {
 	body, err := cbor.Marshal(Record{Epoch: epoch, Thaw: true, By: by, User: user})
 	if err != nil {

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// maxFreezesPerHost limits the freeze records that are kept from one host, after redundant ones are dropped. Unless a host
-// loses its state, it has only one, because each of its freezes includes the previous one.
+// maxFreezesPerHost limits how many freeze commands are kept from any one host. One is normally enough, because a host's new
+// command includes its previous one. The margin is for a host that has lost its state and so issues unrelated commands.
 const maxFreezesPerHost = 4
 
-// recordSet holds the last thaw, and the freezes that no thaw has ended. Merging is commutative, associative and
-// idempotent, so the order and repetition of records do not matter. It is immutable.
+// recordSet holds the freeze commands that are still in effect, and the latest thaw command. It is an immutable CRDT: adding
+// records in any order, or repeatedly, gives the same result.
 type recordSet struct {
 	thaw    *Signed
 	freezes []*Signed // sorted by Signed.compare, the greatest first
@@ -39,13 +39,13 @@ func (s recordSet) with(r *Signed) (recordSet, bool) {
 	return next, true
 }
 
-// dropObsoleteFreezes drops freezes that are thawed or covered by another.
+// dropObsoleteFreezes removes freeze commands that have been lifted, or that add nothing to a broader one.
 func (s *recordSet) dropObsoleteFreezes() {
 	slices.SortFunc(s.freezes, func(a, b *Signed) int { return b.compare(a) })
 	s.freezes = slices.CompactFunc(s.freezes, func(a, b *Signed) bool { return a.compare(b) == 0 })
 	var kept []*Signed
 	of := map[string]int{}
-	for _, r := range s.freezes { // the sort puts a freeze before any that it makes redundant
+	for _, r := range s.freezes { // newer and broader commands come first, so one pass finds the redundant ones
 		switch {
 		case s.thaw != nil && r.Record.Epoch < s.thaw.Record.Epoch:
 		case slices.ContainsFunc(kept, func(k *Signed) bool { return k.Record.covers(r.Record) }):
@@ -58,7 +58,8 @@ func (s *recordSet) dropObsoleteFreezes() {
 	s.freezes = kept
 }
 
-// compare defines a total order of freezes, in which a freeze is greater than any that it covers.
+// compare orders freeze commands by sequence number, then by strictness, scope and expiry. If one command makes another
+// redundant, it is the greater of the two.
 func (s *Signed) compare(o *Signed) int {
 	a, b := s.Record, o.Record
 	wide := func(r Record) int {
@@ -107,7 +108,8 @@ func (s recordSet) all() []*Signed {
 	return append([]*Signed{s.thaw}, s.freezes...)
 }
 
-// nextFreeze returns a freeze of apps, or of everything if apps is empty, that also covers all current freezes.
+// nextFreeze builds the command that pauses automatic actions for the given apps, or for the whole mesh if the list is
+// empty. It merges in all active freezes, so the new command can replace them.
 func (s recordSet) nextFreeze(apps []string, hard bool, until int64) Record {
 	r := Record{Epoch: s.epoch() + 1, Hard: hard, Apps: slices.Clone(apps), Until: until}
 	all := len(apps) == 0
@@ -133,9 +135,9 @@ type View struct {
 	By     string          // the host of the last freeze or thaw
 	User   string          // who requested the last freeze or thaw, if known
 	Until  time.Time       // when the last of the current freezes ends; zero if any has no time limit
-	whole  bool            // everything is frozen
-	hard   bool            // the freeze of everything also forbids restarting copies in place
-	apps   map[string]bool // the frozen apps; the value is true if restarts in place are frozen too
+	whole  bool            // automatic actions are paused for the whole mesh
+	hard   bool            // automatic restarts of crashed copies are paused for the whole mesh too
+	apps   map[string]bool // apps whose automatic actions are paused; true if that includes restarts after a crash
 }
 
 func (s recordSet) view() *View {
@@ -167,7 +169,7 @@ func (v *View) Frozen() bool { return v.whole || len(v.apps) > 0 }
 // Whole reports whether everything is frozen.
 func (v *View) Whole() bool { return v.whole }
 
-// Hard reports whether restarts in place are frozen for any app.
+// Hard reports whether automatic restarts after a crash are disabled for at least one app.
 func (v *View) Hard() bool {
 	for _, hard := range v.apps {
 		if hard {
@@ -185,7 +187,8 @@ func (v *View) Apps() []string {
 	return slices.Sorted(maps.Keys(v.apps))
 }
 
-// Holds reports whether an app is frozen, and whether that includes restarts in place.
+// Holds reports whether automatic actions are paused for an app. The second result is true if even restarts after a crash
+// are disabled.
 func (v *View) Holds(app string) (frozen, hard bool) {
 	h, named := v.apps[app]
 	return v.whole || named, v.hard || h

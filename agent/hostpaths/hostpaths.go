@@ -1,5 +1,5 @@
-// Package hostpaths decides which paths of this host copies may mount. It checks the paths that the
-// leader asks about, and each mount again when its copy starts.
+// Package hostpaths enforces the allow-list for bind mounts of host directories. It checks paths in advance for the leader's
+// scheduling, and again whenever a copy starts.
 package hostpaths
 
 import (
@@ -41,7 +41,7 @@ type Config struct {
 	Changed func()
 }
 
-// Guard checks which paths of this host copies may mount. Its methods may be called from any goroutine.
+// Guard decides whether a copy is allowed to mount a given path of this host. It is safe for concurrent use.
 type Guard struct {
 	cfg  Config
 	wake chan struct{} // signalled when the paths to check have changed; capacity 1
@@ -71,7 +71,7 @@ func (g *Guard) Report() []topology.HostPath {
 	return g.found
 }
 
-// Run checks the paths that Ask has set, at intervals, until ctx ends. It uses no timer while there are no paths.
+// Run periodically inspects the paths that the leader wants to know about, until ctx ends. It sleeps while there are none.
 func (g *Guard) Run(ctx context.Context) error {
 	var recheck <-chan time.Time
 	for {
@@ -104,9 +104,9 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// Bind checks a mount of a host path and returns its bind mount, without the Path. ok is false for an optional mount of a
-// path that does not exist. The bind has the path with all symbolic links resolved, so a link that appears later cannot
-// redirect it.
+// Bind checks that an app may mount a host path, and returns the mount for the driver. The caller must fill in the
+// destination. The result ok is false if the mount is optional and its source does not exist. Symbolic links in the source
+// are resolved now, so that changing one later cannot redirect the mount.
 func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	rules := g.resolveRules()
 	p, real := rules.inspect(m.Host)
@@ -127,8 +127,8 @@ func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 // workload.Bind.Hide. The path must contain no symbolic links.
 func (g *Guard) Hidden(real string) ([]string, error) { return g.resolveRules().dirsToHide(real) }
 
-// dirsToHide returns the agent's directories below the given resolved path, relative to that path. It creates those that
-// must exist to be hidden.
+// dirsToHide lists the agent's private directories that a mount of the given host path would expose, relative to that path.
+// A missing directory cannot be masked, so it is created if Config.Closed gives it a mode.
 func (r resolvedRules) dirsToHide(real string) (below []string, err error) {
 	for _, dir := range r.hiddenDirsBelow(real) {
 		if mode := r.hidden[dir]; mode != 0 && os.Mkdir(dir, mode) == nil {
@@ -154,7 +154,7 @@ func (g *Guard) resolveRules() resolvedRules {
 	var links [][]string
 	for _, entry := range r.declared {
 		path, readOnly := topology.SplitHostPath(entry)
-		real, through, _ := resolveLinks(path) // a missing path stays allowed for whatever appears there
+		real, through, _ := resolveLinks(path) // ignore the error: an allowed path need not exist yet
 		all, links = append(all, topology.JoinHostPath(real, readOnly)), append(links, through)
 	}
 
@@ -186,7 +186,9 @@ func (r resolvedRules) describePathForPlacement(path string) topology.HostPath {
 	switch {
 	case real == "" && topology.IsDevice(path):
 		target, _, err := resolveLinks(path)
-		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target) // only for device targets, so that a link cannot reveal whether other paths exist
+		// This path is not on the allow-list, so reveal that it is missing only if it resolves to a device path. Otherwise a
+		// symbolic link could be used to probe for arbitrary files.
+		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target)
 	case p.Readable && !p.Missing && !p.Agents:
 		p.Empty = isEmptyDir(real)
 	}

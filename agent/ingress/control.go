@@ -46,8 +46,8 @@ type controlAnswer struct {
 
 func socketPath(dir string, slot int) string { return filepath.Join(dir, strconv.Itoa(slot)+".sock") }
 
-// callProcess sends a request to the ingress process of a slot, and returns its answer. The caller must close the answer's
-// sockets.
+// callProcess sends a request to one of the two ingress processes, number 0 or 1, over its control socket. The response can
+// carry that process's listening sockets, which the caller must close.
 func callProcess(ctx context.Context, dir string, slot int, r controlRequest) (a controlAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
@@ -91,7 +91,8 @@ func listenersFromUnixRights(rights []byte) (out []net.Listener) {
 	return out
 }
 
-// listenControl replaces the control socket of a slot. Only the owner of dir can reach it.
+// listenControl creates the control socket of ingress process 0 or 1, replacing any stale one. Only the directory's owner
+// can connect to it.
 func listenControl(dir string, slot int) (l *net.UnixListener, err error) {
 	l, err = helperproc.Listen(socketPath(dir, slot))
 	if err != nil {

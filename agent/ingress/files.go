@@ -17,7 +17,8 @@ import (
 const (
 	tableFile   = "table.json"
 	tableFormat = 1
-	// certificatesFile is the name of the file with a slot's certificates, among the slot's secrets on a tmpfs.
+	// certificatesFile is the file from which an ingress process loads its TLS certificates. It contains private keys, so it
+	// is kept on a tmpfs.
 	certificatesFile = "certificates.json"
 )
 
@@ -91,7 +92,8 @@ func readTable(dir string) (t proxy.Table, err error) {
 	return t, err
 }
 
-// certificatesPath returns the file of a slot's certificates; empty if the host has no tmpfs.
+// certificatesPath returns the path of the file with an ingress process's TLS certificates, or "" if the host has no tmpfs
+// for it.
 func certificatesPath(files workload.SecretFiles, id workload.CopyID) string {
 	dir, err := files.Dir(id)
 	if err != nil {

@@ -50,12 +50,14 @@ type Config struct {
 	Bind     string   // loopback address to listen on if hosts share a machine; empty for all addresses
 	Services Services
 	Secrets  Secrets
-	// Reported is called whenever the result of Report or Runs has changed. fault is the text for the host's notes, or "".
+	// Reported is called whenever the status of the ingress changes. The argument is the problem to show as a host warning,
+	// or "" if there is none.
 	Reported func(fault string)
 	Rerouted func() // called after each change of the table. Optional.
 	Logger   *slog.Logger
 
-	// Driver is nil on a simulated host, which keeps a table, runs no process and counts as ready.
+	// Driver starts the proxy process. It is nil in simulations. The routing table is then still computed, but no process
+	// runs and the ingress always counts as ready.
 	Driver  workload.Driver
 	Files   workload.SecretFiles
 	LogFile func(workload.CopyID) string
@@ -85,7 +87,7 @@ type reportedIngressState struct {
 	wanted, ready, runs bool
 	fault               string
 	public              netip.Addr
-	slot                int // index of the slot whose process accepts connections
+	slot                int // which of the two ingress processes, 0 or 1, is accepting connections
 }
 
 // New returns a Keeper. It queries the ingress processes that an earlier agent has left running, so that Ready stays true
@@ -113,7 +115,7 @@ func New(cfg Config) *Keeper {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	for n, s := range k.slots {
-		a, _ := callProcess(ctx, cfg.Dir, n, controlRequest{}) // after an error, the slot's goroutine asks again
+		a, _ := callProcess(ctx, cfg.Dir, n, controlRequest{}) // errors can be ignored: the process's supervisor queries it again later
 		s.used, s.published = true, slotStatus{busy: true, ports: a.Ports}
 		if s.published.serves() {
 			k.current.ready, k.current.slot = true, n
@@ -164,7 +166,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	return nil
 }
 
-// startSlots starts the goroutines of the slots with the adopted processes, and kills surplus processes.
+// startSlots starts the two supervisors of ingress processes. Two are needed so that an old and a new process can overlap.
+// Each takes over the process that an earlier agent left running for it, and any duplicates are killed.
 func (k *Keeper) startSlots(ctx context.Context, parts *sync.WaitGroup, found []workload.Handle) {
 	var kept [len(k.slots)]workload.Handle
 	for _, h := range found {
@@ -184,7 +187,8 @@ func (k *Keeper) startSlots(ctx context.Context, parts *sync.WaitGroup, found []
 	}
 }
 
-// step brings the table and the processes up to date. It reports whether this host has an ingress.
+// step updates the routing table and starts or stops proxy processes to match the assignments. It reports whether this host
+// is meant to run an ingress.
 func (k *Keeper) step() bool {
 	k.mu.Lock()
 	a, ended := k.assigned, k.ended
@@ -261,8 +265,9 @@ func (k *Keeper) setContent(c servedContent) {
 	}
 }
 
-// reconcileSlots starts the wanted process, and stops its predecessor once the new one serves. conflict describes an app
-// that occupies an ingress port, or is "". The result is the current fault, or "".
+// reconcileSlots starts the desired proxy process, and stops the old one once the new one accepts connections.
+// portConflictReason is non-empty if an app occupies an ingress port. It returns the current problem as a message for users,
+// or "".
 func (k *Keeper) reconcileSlots(order *topology.IngressOrder, conflict string) string {
 	if len(k.cfg.Command) == 0 {
 		return "the ingress does not start: " + workload.ErrNoHelpers.Error()
@@ -340,10 +345,11 @@ func (k *Keeper) state() reportedIngressState {
 // Ready reports whether the ingress of this host accepts connections at its ports.
 func (k *Keeper) Ready() bool { return k.state().ready }
 
-// Runs reports whether this host may have an ingress process, or files of one.
+// Runs reports whether anything of the ingress may be left on this host. It is false only once the proxy processes have
+// stopped and their files are removed.
 func (k *Keeper) Runs() bool { return k.state().runs }
 
-// Changed returns a channel that is closed when Ready, Runs or Report may answer differently.
+// Changed returns a channel that is closed at the next change of the ingress's status.
 func (k *Keeper) Changed() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()

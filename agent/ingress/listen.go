@@ -20,7 +20,7 @@ import (
 // portOpener opens the listening sockets of an ingress process, or takes them over from its predecessor.
 type portOpener struct {
 	dir   string
-	other int // slot of the previous ingress process, whose sockets may be taken over
+	other int // number (0 or 1) of the other ingress process, whose sockets may be taken over
 	bind  string
 	ports ports
 

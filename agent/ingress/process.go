@@ -32,8 +32,8 @@ const (
 	envCertificates = "CERTIFICATES"
 )
 
-// The user ids to which an ingress process started by root switches. ingressUID lies just above the private users of apps.
-// nobodyUID is the fallback in a container that lacks such ids.
+// When the ingress drops root privileges, it runs as ingressUID. That id lies just above the range reserved for apps. In a
+// container whose user namespace does not map it, nobodyUID is used instead.
 const (
 	ingressUID = 2_100_065_536
 	nobodyUID  = 65534

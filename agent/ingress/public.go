@@ -12,10 +12,9 @@ import (
 // space that VPNs use, and the range for benchmarks.
 var unroutedRanges = [...]netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("198.18.0.0/15")}
 
-// publicAddrToReport returns the host's public IP address for its report. The lookup function find gets slower with each copy's
-// network interface, so the previous address is normally reused. It is looked up only if there is a route that ganglion
-// apply warns about on a public host. It is also looked up at the ingress's first step, because the first such route may be
-// applied before the next report.
+// publicAddrToReport returns the host's public IP address. "ganglion apply" needs it only to warn that a private route
+// without client restrictions is exposed to the internet. The lookup is slow on a host with many interfaces. So it runs once
+// when the ingress starts, and is repeated only while such a route exists.
 func (s reportedIngressState) publicAddrToReport(routes []topology.AppRoute, find func() netip.Addr) netip.Addr {
 	if !s.wanted || slices.ContainsFunc(routes, func(r topology.AppRoute) bool { return r.Private() && r.Clients == "" && r.Redirect == "" }) {
 		return find()

@@ -42,7 +42,7 @@ type servedContent struct {
 	certificates *certificates
 }
 
-// slotStatus describes the process of a slot.
+// slotStatus is the state of one ingress process.
 type slotStatus struct {
 	busy    bool   // a process runs, or is wanted
 	unasked bool   // the process was adopted and has not been queried yet
@@ -53,7 +53,7 @@ type slotStatus struct {
 
 func (s slotStatus) serves() bool { return s.ports != ports{} }
 
-// slot supervises one ingress process like a copy: it feeds a workload.Supervisor, and executes its actions. A host has two
+// slot supervises one ingress process, with the same state machine (workload.Supervisor) as a copy. A host has two of these
 // slots, so that a new process can start before the old one stops.
 type slot struct {
 	cfg     *Config
@@ -74,7 +74,7 @@ type slot struct {
 	handle  workload.Handle
 	exits   <-chan workload.Exit
 	stopped chan workload.StopEnded // receives the result of the stop in progress; nil if there is none
-	used    bool                    // the driver may have files of this slot
+	used    bool                    // a process has run here, so there may be log or secret files to clean up
 	working slotStatus
 	sent    servedContent // the content that the process has received
 	stored  *certificates // the certificates that are stored on the tmpfs
@@ -96,7 +96,8 @@ func (s *slot) setContent(c servedContent) {
 	wakeup.Send(s.wake)
 }
 
-// setWanted sets the process that should run, or nil for none. The slot's status reflects the change at once.
+// setWanted sets which ingress process should run, or nil for none. The reported status changes at once, even though the
+// process is started or stopped later.
 func (s *slot) setWanted(spec *workload.Spec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,7 +124,8 @@ func (s *slot) status() slotStatus {
 	return s.published
 }
 
-// run supervises the slot until ctx ends, and leaves its process running. adopted may be nil.
+// run supervises one ingress process until ctx ends, and leaves it running. The handle is that of a process left by an
+// earlier agent, or nil.
 func (s *slot) run(ctx context.Context, adopted workload.Handle) {
 	var stops sync.WaitGroup
 	defer stops.Wait()
@@ -136,7 +138,7 @@ func (s *slot) run(ctx context.Context, adopted workload.Handle) {
 	for ctx.Err() == nil {
 		wake := s.step(ctx, &stops, append(next, s.takeWantedSpecChange()))
 		if s.handle != nil && (s.retry > 0 || s.sent != s.latestContent()) {
-			_ = s.syncProcess(ctx) // the probe reports a process that does not answer
+			_ = s.syncProcess(ctx) // ignore the error: the periodic health check catches an unresponsive process
 		}
 		s.publishStatus(ctx)
 
@@ -194,8 +196,8 @@ func (s *slot) attachProcess(h workload.Handle) {
 	s.resetProcessState(true)
 }
 
-// resetProcessState forgets the state of the previous process. runs says that the handle still has a process, such as a
-// successor.
+// resetProcessState forgets what was known about the previous process. Set keepHandle if there is still a process to watch,
+// because the driver has restarted it or a stop has failed.
 func (s *slot) resetProcessState(runs bool) {
 	s.sent, s.working.ports, s.hung, s.retry = servedContent{}, ports{}, false, firstRetry
 	if !runs {
@@ -246,7 +248,8 @@ func (s *slot) start(ctx context.Context, n int) workload.Input {
 	return workload.Started{Instance: h.Instance()}
 }
 
-// handleSupervisorEvent logs an event of the supervisor, and records a failure as the slot's fault.
+// handleSupervisorEvent logs starts and stops of the ingress process. After a crash or a failed health check, it sets the
+// error message that users see.
 func (s *slot) handleSupervisorEvent(n workload.Note) {
 	switch n.Kind {
 	case workload.NoteStarted, workload.NoteRestarted, workload.NoteStopped:
@@ -262,7 +265,8 @@ func (s *slot) noAnswerFault() string {
 	return "the ingress does not answer its agent, which restarts it if that lasts: see " + s.cfg.LogFile(s.id)
 }
 
-// syncProcess sends the process the table and certificates that it lacks, and updates the slot's status from its answer.
+// syncProcess pushes any new routing table or certificates to the ingress process. From the response, it records whether the
+// process is accepting connections.
 func (s *slot) syncProcess(ctx context.Context) error {
 	c, r := s.latestContent(), controlRequest{}
 	if c.table != s.sent.table {
@@ -296,7 +300,7 @@ func (s *slot) syncProcess(ctx context.Context) error {
 	return err
 }
 
-// storeCertificates writes the certificates to the slot's tmpfs, so that the process can restart without an agent.
+// storeCertificates saves the certificates to a tmpfs, so that the ingress process can restart even while the agent is down.
 func (s *slot) storeCertificates(ctx context.Context, c *certificates) {
 	if c == nil || c == s.stored {
 		return
@@ -310,8 +314,8 @@ func (s *slot) storeCertificates(ctx context.Context, c *certificates) {
 	}
 }
 
-// publishStatus makes the slot's status visible to the Keeper. If the slot's process is gone for good, it first removes the
-// slot's files.
+// publishStatus makes the current state of the ingress process visible to other goroutines. If the process has stopped for
+// good, it first removes the process's files.
 func (s *slot) publishStatus(ctx context.Context) {
 	done := s.sup.Done()
 	if done && s.used {

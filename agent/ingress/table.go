@@ -83,8 +83,8 @@ func portConflict(want ports, assigned []topology.Assignment, view names.View) s
 	return ""
 }
 
-// chooseSlot returns which of the two process slots should run the given version of the ingress. It chooses the slot of a
-// process that still serves another version only if both slots have such a process.
+// chooseSlot picks which of the two ingress processes, 0 or 1, should run the given version. It prefers one that already has
+// that version, then an unused one. Replacing a process that is serving traffic is the last resort.
 func chooseSlot(version string, slots [2]slotStatus) int {
 	rank := func(s slotStatus) int {
 		switch {

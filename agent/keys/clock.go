@@ -8,16 +8,17 @@ import (
 )
 
 const (
-	// clockTolerance is the largest difference between the mesh's time and the majority of the hosts' clocks that is
-	// corrected at once. A larger one must last for clockChangeDelay.
+	// clockTolerance is the largest correction of the mesh's clock that is applied at once. A larger one is applied only
+	// after clockChangeDelay.
 	clockTolerance = time.Minute
 	// clockChangeDelay is how long most hosts must show a different time before the mesh adopts it. A new leader knows
 	// only its own clock until hosts have reported theirs.
 	clockChangeDelay = time.Minute
 )
 
-// meshClock sets the time by which this host signs certificates and checks their expiry. The leader adopts the time on
-// most hosts, and all others adopt the leader's, so that one wrong clock locks no host out.
+// meshClock maintains a time that all hosts share for signing and validating certificates, so that a host with a wrong
+// system clock is not locked out. The leader follows the system clocks of the majority of hosts. All other hosts follow the
+// leader.
 type meshClock struct {
 	id *trust.Identity
 
@@ -33,8 +34,9 @@ func (c *meshClock) followLeader(t time.Time) {
 	c.id.SetTime(t)
 }
 
-// observeMajority sets this clock to t, the time that the majority of hosts have. A difference above clockTolerance must
-// first last for clockChangeDelay. The leader calls it, and so do hosts whose leader runs an earlier release.
+// observeMajority sets the mesh's clock to the time that most hosts' system clocks show. A jump larger than clockTolerance
+// is applied only once it has persisted for clockChangeDelay. Normally only the leader calls it. Other hosts do too if the
+// leader's release is too old to send the mesh's time.
 func (c *meshClock) observeMajority(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,9 +52,9 @@ func (c *meshClock) observeMajority(t time.Time) {
 	c.id.SetTime(t)
 }
 
-// shouldAdoptTime reports whether a host should replace its own time with voterTime. It always should if the voter is in
-// contact with the leader (fresh), because that voter has the mesh's time. Otherwise it should only if the voter's
-// certificate has expired by the host's time but not by the voter's, so that the two can connect and elect a leader.
+// shouldAdoptTime reports whether this host should take over a voter's time for validating certificates. A voter in contact
+// with the leader is always believed. Any other voter is believed only if that makes its seemingly expired certificate
+// valid, so that the two hosts can connect and elect a leader.
 func shouldAdoptTime(own, voterTime, expires time.Time, fresh bool) bool {
 	return fresh || own.After(expires) && !voterTime.After(expires)
 }

@@ -26,7 +26,8 @@ type keysRequest struct {
 	Renew bool `json:"renew,omitempty"`
 }
 
-// keysAnswer is the only message in return for a keysRequest. Unless it is signed by the mesh's CA, only Voters may be used.
+// keysAnswer is the reply to a keysRequest. If it is not signed by the mesh's CA, the receiver must ignore every field
+// except Voters.
 type keysAnswer struct {
 	Voters []string `json:"voters,omitempty"` // mesh addresses to ask next
 
@@ -99,8 +100,9 @@ type issuer struct {
 	log         *slog.Logger
 }
 
-// answer returns the answer for the holder of a verified certificate, which may have expired. Only a voter that is in
-// contact with the leader signs a new one, because another voter may have missed the host's removal.
+// answer builds the reply to a host that asks for gossip keys or a new certificate. The host's current certificate must have
+// been verified, but may have expired. A new certificate is issued only if this host is a voter in contact with the leader.
+// Without that contact, it might not know that the requester has been removed from the mesh.
 func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 	id, node := s.mesh.Self.Identity, s.mesh.Raft.Node()
 	a := keysAnswer{Voters: voterAddrs(s.mesh)}
@@ -108,7 +110,9 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 		return a
 	}
 
-	leads := s.leading() // check this before reading the state, so that a leader's state is up to date
+	// Check leadership before reading the state. A true result means that all earlier log entries have been applied, so the
+	// state read below is current.
+	leads := s.leading()
 	st, state, now, hostID := node.Status(), node.State(), id.Now(), mesh.CertID(cert)
 	a.Now, a.Recoveries = now.UnixMilli(), topology.Recoveries(st.LogEnd)
 	if gone, ok := state.Farewell(hostID); ok {
@@ -139,10 +143,10 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 
 const refusedRemoved = "this host was removed from the mesh"
 
-// gossipKeysFor returns the gossip keys that this Raft server may give to a host that is not known to be removed, or nil.
-// The server hands out keys only if its list of removed hosts is at least as new as the keys, so that a host removed before
-// a rotation never gets the new key. The keys normally come from the Raft state. After a restart without a leader, the
-// server has only its own keys (own) and its stored assignments (held).
+// gossipKeysFor returns the gossip keys to give to a requesting host, or nil. Normally an enrolled host gets the keys from
+// the Raft state. After a restart without a leader, that state can be older than this server's local keys. The local keys
+// are then handed out, provided that the stored assignments are as recent and list every removed host. The caller checks
+// that list, so a host removed before a key rotation never gets the new key.
 func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.GossipKeys, held topology.HostAssignments) *trust.GossipKeys {
 	t := state.Trust()
 	switch {
@@ -154,8 +158,8 @@ func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.Gossip
 	return nil
 }
 
-// renewOwnCertificate renews this host's own certificate if it has a Raft server but reaches no leader. If all voters were off until
-// their certificates expired, they can elect a leader only after that.
+// renewOwnCertificate lets a Raft server sign its own new certificate when it reaches no leader. This breaks a deadlock: if
+// all voters were down until their certificates expired, they need valid ones before they can elect a leader.
 func (s *issuer) renewOwnCertificate() (a keysAnswer) {
 	if node := s.mesh.Raft.Node(); node != nil && mesh.InQuorum(node.Status()) {
 		a.Cert, a.Refused = s.sign(s.mesh.Self.Identity.Certificate())
@@ -177,8 +181,9 @@ func (s *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
 	return cert, ""
 }
 
-// LifeIn returns the validity period for a certificate that its host renews. Below the feature level
-// topology.AccessLevel, the voters may be downgraded to a release that renews none, so the period is long.
+// LifeIn returns the lifetime to give a host certificate, normally the configured one. While the mesh's feature level is
+// below topology.AccessLevel, it returns trust.LongLife instead. The voters could then still be downgraded to a release that
+// cannot renew certificates.
 func LifeIn(state *topology.State, life time.Duration) time.Duration {
 	if state.Level() < topology.AccessLevel {
 		return trust.LongLife

@@ -1,7 +1,6 @@
-// Package keys keeps the certificate and the gossip keys of a host current. A Keeper fetches both
-// from a voter over trust.ALPNKeys, which needs neither gossip nor a certificate that is still valid,
-// and answers such requests of other hosts. Status and Advance are the leader's part of a rotation
-// of the gossip key.
+// Package keys keeps a host's certificate and gossip keys up to date. A Keeper fetches them from a voter, and also serves
+// such requests from other hosts. The protocol, trust.ALPNKeys, works without gossip and with an expired certificate. The
+// package also has the functions with which the leader drives a rotation of the gossip key.
 package keys
 
 import (
@@ -35,11 +34,12 @@ const (
 	retryLast    = 10 * time.Second
 	retryPerHost = 100 * time.Millisecond
 	retryLimit   = 5 * time.Minute
-	// A host delays its first request by up to spreadPerHost times the number of hosts, because all hosts may need to
-	// ask at once. A host that reaches no leader uses the longer lostSpreadPerHost, since usually there is none.
+	// All hosts may need new keys at the same moment, so each delays its first request by a random time of up to
+	// spreadPerHost times the number of hosts. The longer lostSpreadPerHost applies if a host asks only because it reaches
+	// no leader. The usual cause of that is a leader outage, which new keys would not fix.
 	spreadPerHost     = 2 * time.Millisecond
 	lostSpreadPerHost = 25 * time.Millisecond
-	// noteBelowPercent is the remaining share of a certificate's validity below which a failed renewal sets a host note.
+	// A failing renewal shows a warning on the host once less than noteBelowPercent of the certificate's lifetime remains.
 	noteBelowPercent = 30
 )
 
@@ -54,7 +54,7 @@ type Config struct {
 	Dir   string        // directory that stores this host's identity
 	Seeds []string      // configured mesh addresses
 	Life  time.Duration // validity period of the certificates that this host signs
-	Now   time.Time     // initial value of the mesh time, from this host's wall clock
+	Now   time.Time     // this host's wall-clock time; used for certificates until a voter sends its own
 
 	Leading  func() bool                          // whether this host leads and has applied all earlier entries
 	Farewell func(topology.HostAssignments) error // called with this host's final assignments when the mesh has removed it
@@ -71,12 +71,12 @@ type Keeper struct {
 	issuer     *issuer
 	clock      meshClock
 	wake       chan struct{}          // capacity 1; signals Run to check the certificate and the gossip keys again
-	leaderStep atomic.Pointer[uint64] // the rotation step of the gossip keys in the leader's last answer
+	leaderStep atomic.Pointer[uint64] // version of the gossip keys that the leader last announced
 
 	// The rest belongs to Run's goroutine.
 	contacts *contacts
 	unsaved  bool  // the identity on disk is older than the one in use
-	failure  error // why the last round has not renewed the certificate
+	failure  error // why the last attempt to renew the certificate failed
 }
 
 // New returns a Keeper that does nothing until Run is called. From then on, the host's identity checks certificates by
@@ -99,8 +99,9 @@ func (k *Keeper) Report() *api.KeysReport {
 	return &api.KeysReport{GossipStep: k.id.GossipKeys().Step, CertificateEnds: k.id.Expires().Unix()}
 }
 
-// Acknowledged processes the leader's answer to a report. It accepts a relayed answer too, because a host with old
-// gossip keys may know a voter but not the leader.
+// Acknowledged reads the mesh's time and the current version of the gossip keys from the leader's reply to a host report.
+// Replies relayed by another voter count too. A host with outdated keys cannot find the leader through gossip, and may get
+// no other replies.
 func (k *Keeper) Acknowledged(ack api.ReportAck) {
 	if ack.MeshTime != 0 && !k.cfg.Leading() {
 		k.clock.followLeader(time.UnixMilli(ack.MeshTime))
@@ -157,8 +158,8 @@ func (k *Keeper) reasonsToRequestKeys() keyRequestReasons {
 // isRenewalDue reports whether this host's certificate should be renewed now.
 func (k *Keeper) isRenewalDue() bool { return !k.id.Now().Before(trust.Due(k.id.Certificate())) }
 
-// hasStaleGossipKeys reports whether the mesh uses other gossip keys than this host. The leader's rotation step can also
-// be lower, after its log was restored from a backup.
+// hasStaleGossipKeys reports whether this host's gossip keys differ from those that the mesh uses. Keys with a higher
+// version than the leader's are stale too. That happens after the mesh has been restored from a backup.
 func (k *Keeper) hasStaleGossipKeys() bool {
 	step := k.id.GossipKeys().Step
 	if leaders := k.leaderStep.Load(); leaders != nil {
@@ -167,9 +168,9 @@ func (k *Keeper) hasStaleGossipKeys() bool {
 	return k.cfg.Assignments.Current().GossipStep > step
 }
 
-// firstRequestDelay returns the delay before the first round of requests for keys. The delay is shortest if the certificate or keys
-// are known to be outdated. A host that merely reaches no leader asks in case it has missed a key rotation. That is likely
-// if the agent has just started; otherwise it is unlikely while gossip names a leader, so the host waits longer.
+// firstRequestDelay returns how long to wait before asking the voters for keys. The wait is shortest if the certificate or
+// the keys are known to be outdated. Otherwise the host only suspects a missed key rotation, because it cannot reach the
+// leader. It waits longest if that is unlikely: the agent has been running all along, and gossip still shows a leader.
 func (k *Keeper) firstRequestDelay(n keyRequestReasons, started bool) time.Duration {
 	pace := k.cfg.Mesh.Pace
 	if n.outdated {
@@ -189,8 +190,9 @@ func (k *Keeper) retryPause(rounds int) time.Duration {
 	return sleep.Jitter(min(first<<min(rounds, 10), longest))
 }
 
-// requestKeysFromVoters asks this host's own Raft server, and then other hosts, until a voter in contact with the leader has supplied
-// the certificate and keys that this host lacks.
+// requestKeysFromVoters makes one attempt to get an up-to-date certificate and gossip keys. It tries the local Raft server
+// first, and then other hosts in turn. It stops once a voter that is in contact with the leader has supplied everything
+// needed.
 func (k *Keeper) requestKeysFromVoters(ctx context.Context) {
 	if k.cfg.Assignments.Current().Gone != nil {
 		return
@@ -239,7 +241,7 @@ func (k *Keeper) applyAnswer(ctx context.Context, a keysAnswer) {
 	if at, err := netip.ParseAddrPort(a.GossipAddr); err == nil {
 		select {
 		case k.cfg.Invite <- at:
-		default: // an earlier invitation is still queued
+		default: // gossip already has an address queued to join
 		}
 	}
 }
@@ -276,7 +278,8 @@ func (k *Keeper) installGossipKeys(keys trust.GossipKeys, fromLeader bool) {
 	}
 
 	if last := k.leaderStep.Load(); last != nil && *last < keys.Step {
-		k.leaderStep.CompareAndSwap(last, &keys.Step) // the leader's last answer is older than these keys
+		// The leader must have moved on to this key version too. Record that, so that the new keys do not look stale.
+		k.leaderStep.CompareAndSwap(last, &keys.Step)
 	}
 	k.unsaved = true
 	k.saveIdentity()
@@ -300,7 +303,7 @@ func (k *Keeper) saveIdentity() {
 	k.cfg.Notes.Set(health.HostCertificate, "stored keys", note)
 }
 
-// renewalNote returns a host note if the renewal of the certificate fails and its expiry is near, and "" otherwise.
+// renewalNote returns the text of a warning if the certificate expires soon and its renewal is failing, and "" otherwise.
 func renewalNote(id *trust.Identity, failure error) string {
 	cert := id.Certificate()
 	if failure == nil || cert.NotAfter.Sub(id.Now()) > trust.Life(cert)/100*noteBelowPercent {

@@ -11,13 +11,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// askLostEvery is how often a leader asks one unreachable Raft server whether the mesh was recovered there without this
-// leader.
+// askLostEvery is how often the leader probes one of the Raft servers that seem to be down, in case "ganglion recover" has
+// formed a new quorum there.
 const askLostEvery = 30 * time.Second
 
-// WatchRecoveries stops this host's Raft server if the quorum was recovered without it, and runs until ctx ends. The old
-// voters may have a leader of their own, so nothing else would make them notice. Gossip only suggests which host to ask;
-// its signed answer decides.
+// WatchRecoveries ends a split brain after "ganglion recover": it stops this host's Raft server if a new quorum was formed
+// without it. It has to search actively, because the old voters may still have a working leader of their own. Gossip is only
+// a hint. The server is stopped only on a reply signed by the mesh's CA. WatchRecoveries runs until ctx ends.
 func (k *Keeper) WatchRecoveries(ctx context.Context) error {
 	m := k.cfg.Mesh
 	for next := time.Now().Add(askLostEvery); ctx.Err() == nil; {
@@ -58,8 +58,8 @@ func (k *Keeper) queryRecoveredLeaders(ctx context.Context) (asked bool) {
 	return asked
 }
 
-// queryLostRaftServer asks a random lost Raft server whether it has recovered the mesh. That finds a recovered mesh which this
-// host's gossip does not reach, for example after a rotation of the gossip key.
+// queryLostRaftServer probes a random Raft server that seems to be down. The server may in fact be running in a new quorum
+// formed by "ganglion recover". Gossip would not reveal that if, for example, the new quorum has rotated the gossip key.
 func (k *Keeper) queryLostRaftServer(ctx context.Context) {
 	node := k.cfg.Mesh.Raft.Node()
 	if node == nil || !k.cfg.Leading() {
@@ -90,8 +90,9 @@ func (k *Keeper) checkHostForRecovery(ctx context.Context, addr string) {
 	}
 }
 
-// applyRecoveryOrRemoval stops this host's Raft server if a signed answer shows a later recovery, and accepts this
-// host's removal if the answer has one.
+// applyRecoveryOrRemoval acts on a signed reply that shows this host to be out of date. If "ganglion recover" has replaced
+// this host's Raft quorum, it stops the local Raft server. If the mesh has removed this host, it passes that on to the
+// agent.
 func (k *Keeper) applyRecoveryOrRemoval(ctx context.Context, a keysAnswer) {
 	if err := k.cfg.Mesh.Raft.GiveWay(ctx, a.Recoveries); err != nil {
 		k.cfg.Logger.Warn("end superseded raft server", "error", err)

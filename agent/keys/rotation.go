@@ -45,9 +45,9 @@ func Status(state *topology.State, members []gossip.Member, reports Reports, now
 	return st
 }
 
-// rotationWaitReason returns why the current phase of a gossip key rotation is not complete, or "" if it is. Every reachable host
-// must confirm the phase. At least half of all hosts must confirm it as well, because most hosts look unreachable to a
-// leader that has just started or is cut off together with the voters.
+// rotationWaitReason returns why the current phase of a gossip key rotation is not complete, or "" if it is. Every reachable
+// host must confirm the phase, and so must at least half of all hosts. The second rule keeps a leader from advancing while
+// it sees only a few hosts, as after a restart or in a network partition.
 func rotationWaitReason(st api.KeyStatus) string {
 	var lacking []string
 	current := 0
@@ -81,7 +81,8 @@ func listHosts(hosts []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(hosts[:most], ", "), len(hosts)-most)
 }
 
-// CheckReleases refuses a rotation that would cut off a running host of an earlier release.
+// CheckReleases returns an error if a running host's release is too old to change its gossip key. A rotation would cut that
+// host off.
 func CheckReleases(st api.KeyStatus) error {
 	var old []string
 	for _, h := range st.Hosts {

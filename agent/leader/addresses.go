@@ -16,8 +16,9 @@ import (
 // maxObstacles limits how many reasons are listed for an address that no ingress host can take.
 const maxObstacles = 3
 
-// Addresses returns the floating IP addresses, of the ingress and of rules, that some host holds or should hold. An address
-// that no host holds comes with the reason. It returns nil while a new leader waits for reports.
+// Addresses returns the status of the mesh's floating IP addresses: the ingress's address, and those that reflex rules
+// claim. Each entry names the host that holds the address, or says why no host does. The result is nil while a new leader
+// still waits for host reports.
 func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
 	claims, ingress := topology.ClaimsOf(state), topology.IngressAddress(state)
 	if len(claims) == 0 && ingress == "" {
@@ -64,8 +65,8 @@ func (v floatingAddressView) isReporting(host string) bool {
 	return o.Reported && mesh.Reports(o.ReportAge)
 }
 
-// describe returns the holder of an address, or else a reason that follows from the address's lease. It returns
-// neither if no host has the lease or wants it.
+// describe returns the status of a floating IP address according to its lease: which host holds it, or why no host does.
+// Both are left empty if no host has the lease or has requested it.
 func (v floatingAddressView) describe(addr string) api.MeshAddress {
 	a := api.MeshAddress{Address: addr}
 	l, leased := v.state.Lease(addr)
@@ -98,7 +99,7 @@ func (v floatingAddressView) ownedByHostReason(hosts []string) string {
 	return ""
 }
 
-// noIngressHostReason returns why none of the ingress hosts wants the address.
+// noIngressHostReason explains why no ingress host has requested the ingress's floating IP address.
 func (v floatingAddressView) noIngressHostReason(hosts []string) string {
 	if v.obs.Freeze.All {
 		return frozenWhy
@@ -127,7 +128,7 @@ func (v floatingAddressView) noIngressHostReason(hosts []string) string {
 	return "no ingress host can take it; " + strings.Join(reasons, "; ")
 }
 
-// whyHostCannotTakeAddress returns why an ingress host does not want the address.
+// whyHostCannotTakeAddress explains what keeps a host from taking over the ingress's floating IP address.
 func (v floatingAddressView) whyHostCannotTakeAddress(host string) string {
 	r, _ := v.reports.Of(host, time.Now()).LastKnown() // the first case below handles an outdated report
 	h, _ := v.state.Host(host)
@@ -148,9 +149,9 @@ func (v floatingAddressView) whyHostCannotTakeAddress(host string) string {
 	return "it has yet to ask for it"
 }
 
-// unclaimedReason explains why no host asks for the IP address that a rule claims. It does so only if the rule's whole
-// condition is app.ready, because such an address should always be held. It returns "" for other rules, which may be
-// standing by for a failure, and for a stopped app.
+// unclaimedReason explains why no host has taken the floating IP address of a reflex rule. It returns "" if that is no
+// fault. An address is expected to be in use only if the rule's condition is just "app.ready" and the app should be running.
+// Rules with other conditions may simply be waiting for a failure.
 func (v floatingAddressView) unclaimedReason(c topology.Claim) string {
 	_, appName, _ := strings.Cut(c.Rule.Scope, ":")
 	appName, _, _ = strings.Cut(cmp.Or(appName, c.App), "/")

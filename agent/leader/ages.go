@@ -8,19 +8,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// ageTracker measures, on this host's clock, the durations that decisions wait for: how long each host has been
-// healthy in this term, and the age of each rebalancing move, rollout wait, reflex stage and change by a live program.
-// Every voter tracks these ages, also while another leads. An age counts from when this host first sees the log entry,
-// so a change of leader can lengthen a wait but never shorten it. It is safe for concurrent use; the zero value is
-// ready.
+// ageTracker measures elapsed time for the planner, which reads no clock. It tracks how long each host has been healthy in
+// this term. It also tracks how long ago certain log entries appeared, such as a rebalancing move or the start of a rollout
+// pause. Each voter times these entries on its own clock, from when it first sees them. A change of leader can therefore
+// lengthen a wait but never shorten it. It is safe for concurrent use, and the zero value is ready.
 type ageTracker struct {
 	mu           sync.Mutex
 	healthySince map[string]time.Time
 	moves        map[uint64]time.Time // when each rebalancing move was first seen, by log index
 	waits        map[uint64]time.Time
 
-	stages      map[uint64]time.Time // when each rollout stage of a reflex, and each action in it, was first seen
-	liveChanges map[uint64]time.Time // when each change by a live program was first seen, by log index
+	stages map[uint64]time.Time // first-seen time of each step in a reflex rule's staged rollout, by log index
+	// liveChanges holds, by log index, the first-seen time of each change made by a live program (a user's script that the
+	// leader runs, such as an autoscaler).
+	liveChanges map[uint64]time.Time
 
 	maintenance map[uint64]time.Time // when the latest change of the running maintenance was first seen, by log index
 }
@@ -32,7 +33,8 @@ func (s *ageTracker) beginTerm() {
 	clear(s.healthySince)
 }
 
-// track records when each timed entry of the state was first seen. Followers call it.
+// track starts the clock for each new move, rollout pause or other wait in the state. Followers call it, so that they know
+// the elapsed times if they become leader.
 func (s *ageTracker) track(state *topology.State, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +73,8 @@ func agesAt(seen map[uint64]time.Time, now time.Time) map[uint64]time.Duration {
 	return out
 }
 
-// observe adds the ages to obs.
+// observe fills in the elapsed times that the planner needs, such as how long each host has been healthy and how long ago
+// each move began.
 func (s *ageTracker) observe(obs *topology.Observations, state *topology.State, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

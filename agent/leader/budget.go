@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// actionBudget hands out the tokens of the action budget (S7), the rate limit for mesh-wide automatic actions, and tracks
-// when each token is free again. It is safe for concurrent use.
+// actionBudget enforces the action budget (S7), a rate limit on mesh-wide automatic actions. Each action needs one token
+// from a fixed pool, and a spent token becomes available again after a while. It is safe for concurrent use.
 type actionBudget struct {
 	raft  *mesh.RaftSlot
 	clock func() (boot string, up time.Duration)
@@ -23,14 +23,15 @@ type actionBudget struct {
 	book leases.LoanBook
 }
 
-// beginTerm resets the age of every charge against the action budget to zero. A new leader calls it after its Raft barrier.
+// beginTerm treats every spent rate-limit token as spent just now, because a new leader cannot know its real age. Call it
+// after the Raft barrier.
 func (l *actionBudget) beginTerm() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.book.TakeOffice()
 }
 
-// freedCharges returns the IDs of the budget charges whose tokens are free again.
+// freedCharges returns the IDs of earlier token grants that are old enough to no longer count against the rate limit.
 func (l *actionBudget) freedCharges(state *topology.State) []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -38,8 +39,8 @@ func (l *actionBudget) freedCharges(state *topology.State) []uint64 {
 	return l.book.Look(state.Loans(), now)
 }
 
-// charge settles a host's earlier charges of the action budget, and grants it the requested tokens if the budget has
-// them.
+// charge handles a host's request for rate-limit tokens, which it needs for mesh-wide automatic actions. It first records
+// how much of its earlier grants the host has used. Then it grants the new tokens, if enough are available.
 func (l *actionBudget) charge(ctx context.Context, req api.LoanRequest) (resp api.LoanResponse, err error) {
 	node := l.raft.Node()
 	if node == nil {
@@ -61,7 +62,8 @@ func (l *actionBudget) charge(ctx context.Context, req api.LoanRequest) (resp ap
 	if req.Key != "" {
 		cmd.RequestID = "loan/" + req.Host + "/" + req.Key
 	}
-	// A dry run keeps refusals out of the log: every host of the mesh may be asking.
+	// Try the command on the local state first, and commit it only if it succeeds. Otherwise many hosts asking for tokens at
+	// once would fill the Raft log with refused requests.
 	_, res := state.Apply(state.Revision()+1, cmd)
 	if res.Err == nil {
 		res, err = node.Apply(ctx, cmd)

@@ -57,8 +57,9 @@ func (o *HostReports) majorityClock(now time.Time) time.Time {
 	return t
 }
 
-// cachedClockMillis returns the same time as majorityClock, in Unix milliseconds, from a reading that may be a second old. It
-// compares the clocks again early if twice as many hosts report as before.
+// cachedClockMillis returns the result of majorityClock in Unix milliseconds, comparing the hosts' clocks only about once a
+// second. It compares them sooner if the number of reporting hosts has doubled, because the old sample may then no longer
+// represent the majority.
 func (o *HostReports) cachedClockMillis(now time.Time) int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

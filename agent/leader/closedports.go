@@ -32,7 +32,7 @@ type closedPorts struct {
 	asked             map[string]time.Time
 	answers           map[string]reachAnswer  // the answers of the hosts that were asked
 	partlyClosedSince map[reach.Try]time.Time // since when some hosts fail to reach a port that others do reach
-	mustReprobe       map[string]bool         // hosts that must probe a partly reachable port again
+	mustReprobe       map[string]bool         // hosts to ask for a new probe, because hosts disagree on whether a port is open
 }
 
 type reachAnswer struct {
@@ -40,8 +40,8 @@ type reachAnswer struct {
 	at time.Time
 }
 
-// poll asks some hosts that do not report which ports they can reach, in the background. After ending ctx, the caller
-// waits for c.calls.
+// poll fetches port probe results from a few hosts whose regular reports are not arriving. The requests run in the
+// background, so the caller must wait for c.calls after it cancels ctx.
 func (c *closedPorts) poll(ctx context.Context, obs topology.Observations, members []gossip.Member, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,8 +138,8 @@ func (c *closedPorts) notes(members []gossip.Member, now time.Time) map[string][
 	return reach.Notes(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })
 }
 
-// hostsWithBlockedMeshPort returns the hosts that cannot be voters because the mesh port is blocked to or from them. A finding by a
-// single other host counts only if that host is the leader itself.
+// hostsWithBlockedMeshPort returns the hosts that cannot be voters, because the mesh port is blocked to or from them. A
+// host's port counts as closed only if the leader, or at least two other hosts, failed to connect to it.
 func (c *closedPorts) hostsWithBlockedMeshPort(members []gossip.Member, now time.Time) map[string]bool {
 	out := map[string]bool{}
 	findings := c.findings(members, now)
@@ -149,7 +149,9 @@ func (c *closedPorts) hostsWithBlockedMeshPort(members []gossip.Member, now time
 			continue
 		}
 		confirmed := f.Out || len(f.From) > 1 || slices.Contains(f.From, c.self)
-		if f.Host == c.self && !f.Out { // if the leader's port is really closed, the reports of those hosts do not arrive either
+		// Some hosts claim that the leader's own port is closed. Disbelieve that if reports from any of them still arrive,
+		// because reports use the same port.
+		if f.Host == c.self && !f.Out {
 			confirmed = !slices.ContainsFunc(f.From, func(host string) bool {
 				_, reports := c.reports.Of(host, now).Current()
 				return reports

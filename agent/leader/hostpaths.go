@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// plannedPathTTL is how long hosts report on a file path that only a plan (a preview) has named. maxPlanned limits the
-	// number of such paths.
+	// A dry run of a change ("ganglion plan") asks the hosts to check the paths that the change would mount. plannedPathTTL
+	// is how long they keep checking such a path. maxPlanned limits the number of those paths.
 	plannedPathTTL = time.Minute
 	maxPlanned     = 1024
 )
@@ -22,7 +22,7 @@ const (
 type mountPathsToReport struct {
 	mu       sync.Mutex
 	revision uint64
-	declared []string             // the paths that declared apps mount, as of the revision above
+	declared []string             // host paths mounted by the existing apps, cached for the revision above
 	planned  map[string]time.Time // paths that only a plan preview has asked about, each with its expiry
 }
 

@@ -30,15 +30,15 @@ import (
 // an event.
 const leaderTick = time.Second
 
-// The cost of a planner run grows with the number of items, which are the hosts and the copies. After each run the leader
-// pauses for restPerItem per item, so that one run handles many reports of a busy mesh. While nothing changes, it waits
-// idlePerItem per item, but at least leaderTick.
+// These constants slow the planner down in a large mesh. Each is multiplied by the total number of hosts and copies.
+// restPerItem gives the minimum pause between two planner runs, so that one run handles many reports. idlePerItem gives the
+// interval while nothing changes, which is at least leaderTick.
 const (
 	restPerItem = 20 * time.Microsecond
 	idlePerItem = 200 * time.Microsecond
 )
 
-// The names under which a panic in the planner or in the names table is reported (S14).
+// These labels identify the component in the report of a recovered panic.
 const (
 	partPlanner = "planner"
 	partNames   = "names table"
@@ -145,14 +145,15 @@ func (l *Leader) Run(ctx context.Context) error {
 					arrived = time.After(arriveTime)
 				}
 			})
-			select { // pause, because trackAsFollower costs time for each host
+			select { // limit the rate of this loop: each pass walks all hosts of the mesh
 			case <-ctx.Done():
 			case <-elected:
 			case <-time.After(l.cfg.Mesh.Pace.PerHost(idlePerItem)):
 			}
 		} else {
 			l.cfg.Guard.Report(partPlanner, nil)
-			// A host without a Raft server has no list of the mesh's hosts, so it cannot evaluate the failure gate.
+			// Without a Raft server this host has no list of hosts, so it cannot detect a mass failure. Reset the failure
+			// gate, which pauses automatic moves during one.
 			l.updateFailureGate(false, false, nil, topology.Observations{}, time.Now())
 		}
 
@@ -168,9 +169,9 @@ func (l *Leader) Run(ctx context.Context) error {
 	return nil
 }
 
-// trackAsFollower tracks the state that a follower needs as soon as it becomes leader: since when each host is down, and the
-// failure gate. It reports whether it must be called again after a delay, because a new host may never appear in
-// gossip.
+// trackAsFollower keeps a follower ready to take over as leader. It tracks how long each host has been down, and whether so
+// many are down that automatic moves must pause (the failure gate). It returns true while a newly joined host has yet to
+// appear in gossip. The caller must then call it again after a delay, because no event fires if that host never appears.
 func (l *Leader) trackAsFollower(state *topology.State, members []gossip.Member, now time.Time) (again bool) {
 	l.ages.track(state, now)
 	obs, again := l.reports.observeAsFollower(state.Hosts(), members, now)
@@ -244,11 +245,13 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 			return
 		}
 
-		doneWorking = node.Working() // a hung disk can block a step while it records an event, before it proposes anything
+		// Have the Raft node watch this iteration for a hung disk. Writing an event could block before any Raft write
+		// reveals the hang.
+		doneWorking = node.Working()
 		membersChanged, reported, freezeChanged := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
-		wake, rest := leaderTick, leaderTick // defaults in case step panics; the guard reports the panic
+		wake, rest := leaderTick, leaderTick // these defaults apply if the call below panics; Guard.Do recovers and reports that
 		_ = l.cfg.Guard.Do(partPlanner, state, func() { wake, rest = l.step(ctx, node, state) })
 		l.voters.reconcile(ctx, node, term)
 		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
@@ -272,8 +275,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	}
 }
 
-// step runs the planner once and proposes the resulting commands. It returns the longest time until the next step (wake),
-// and the minimum pause that applies even if something changes (rest).
+// step runs the planner once and proposes the resulting commands. It returns the longest allowed wait until the next run,
+// and the minimum pause that applies even if something changes.
 func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) (wake, rest time.Duration) {
 	l.publishOutbox(ctx, node, state)
 	if err := l.PublishThaw(state); err != nil {
@@ -312,7 +315,9 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	}
 
 	commands := d.Commands
-	if set := planner.Maintain(state, obs).Set; set != nil { // propose it first, or in a busy mesh its expected revision would always be stale
+	// Put the maintenance command before the planner's commands. It is valid only at the current revision, which each of
+	// those would advance.
+	if set := planner.Maintain(state, obs).Set; set != nil {
 		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
 	}
 	if give := planner.RollSettings(state, obs, l.Voters).Give; give != nil {
@@ -351,7 +356,8 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	return wake, rest
 }
 
-// endExpiredFreezes commits the end of the freezes that have expired. The next step publishes that thaw.
+// endExpiredFreezes commits a Raft entry that lifts the freezes whose time has run out. The hosts are notified in the next
+// iteration of the leader's loop.
 func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.View) {
 	if state.Thawed().Epoch > frozen.Epoch {
 		return

@@ -19,9 +19,9 @@ import (
 // All leases of the mesh share one entry.
 const minRenewalEntryGap = 500 * time.Millisecond
 
-// leaseRenewer is the leader's side of leases: it renews them, and tracks how long each has gone without renewal. Most
-// renewals stay in its memory; it commits the others to the log in batches. It does nothing on hosts that do not lead,
-// and is safe for concurrent use.
+// leaseRenewer renews leases on the leader, and tracks how long each has gone without renewal. Most renewals are recorded
+// only in memory. Some need a Raft entry, for example if they could race with a grant to another host, and those are
+// committed in batches. It does nothing on hosts that do not lead, and is safe for concurrent use.
 type leaseRenewer struct {
 	raft   *mesh.RaftSlot
 	clock  func() (boot string, up time.Duration)
@@ -29,7 +29,7 @@ type leaseRenewer struct {
 
 	mu        sync.Mutex
 	book      leases.Book
-	term      uint64        // the Raft term that book belongs to
+	term      uint64        // the Raft term in which the in-memory renewals were recorded
 	inherited uint64        // index of the last Raft log entry when this leader's term began
 	openBatch *renewalBatch // the batch that has not been proposed yet; nil if there is none
 	kick      chan struct{}
@@ -135,8 +135,9 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 	}
 }
 
-// renew renews a host's leases and returns those that are valid now. It returns only after a majority has confirmed
-// this leader since the request arrived, so the grace period of any later leader begins after the renewal.
+// renew renews a host's leases and returns those that are valid now. Before it answers, a majority confirms that this host
+// is still the leader. Any later leader is therefore elected after the request arrived. As a new leader waits a full grace
+// period before it reassigns a lease, it cannot cut this renewal short.
 func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id string) ([]topology.LeaseRef, error) {
 	node := l.raft.Node()
 	if node == nil {
@@ -200,8 +201,8 @@ func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.Leas
 	return l.term, true
 }
 
-// addToBatch adds leases to the batch that has not been proposed yet, and returns that batch. Only an entry proposed after
-// the request arrived proves to the lease holder that this host still led at that time.
+// addToBatch queues lease renewals for the next Raft entry, and returns their batch. They never join a batch that is already
+// being committed. Its commit would not prove that this host was still the leader when the request arrived.
 func (l *leaseRenewer) addToBatch(refs []topology.LeaseRef) *renewalBatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// tunnelSetupTimeout bounds how long decisions wait for hosts to set up the network of copies.
+// tunnelSetupTimeout limits how long the planner waits for a host to set up its overlay network tunnel.
 const tunnelSetupTimeout = 5 * time.Second
 
 // tunnelManager chooses the tunnel type between hosts (WireGuard or VXLAN) when it is first needed, and stores the hosts'
@@ -16,8 +16,9 @@ type tunnelManager struct {
 	idle map[string]time.Time // when the leader began to wait for each host to set up its end of the tunnel
 }
 
-// step returns the change of the network settings that the reports call for, or nil. It clears obs.Settled while a
-// host sets up its end of the tunnel, so that no copy is placed on a host that turns out to lack it.
+// step returns a command that brings the overlay network's settings in line with the host reports, or nil if none is needed.
+// While a host is still setting up its tunnel, it also pauses placement by clearing obs.Settled. Otherwise a copy could land
+// on a host where the setup then fails.
 func (k *tunnelManager) step(state *topology.State, obs *topology.Observations, reports *HostReports, now time.Time) *topology.SetNetwork {
 	before := k.idle
 	if k.idle = nil; !state.NetworkInUse() {
@@ -41,8 +42,8 @@ func (k *tunnelManager) step(state *topology.State, obs *topology.Observations, 
 	return networkChange(state, links, obs.Settled)
 }
 
-// networkChange returns a command with the hosts' public keys that the state lacks, or nil if nothing changes. If
-// complete is set and the mesh has no tunnel type yet, the command also chooses one.
+// networkChange returns a command that stores the hosts' new tunnel public keys, or nil if nothing changes. Once all hosts
+// have reported, the command also chooses between WireGuard and VXLAN, unless the mesh has already chosen.
 func networkChange(state *topology.State, links map[string]api.LinkReport, complete bool) *topology.SetNetwork {
 	var c topology.SetNetwork
 	taken, hosts, link := map[string]bool{}, 0, topology.LinkWireGuard

@@ -19,9 +19,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// After each build of the names table (service discovery), the leader pauses for buildGap times the number of hosts, or
-// changeGap times that number if the table changed. Every host fetches each change, so this limits the leader to 1,000
-// answers a second.
+// These constants limit how often the leader rebuilds the service discovery table. It pauses for buildGap per host after a
+// build that changed nothing, and for changeGap per host after a change. Every host fetches every change, so 1 ms per host
+// caps the load at 1,000 fetches a second.
 const (
 	buildGap  = 100 * time.Microsecond
 	changeGap = time.Millisecond
@@ -59,7 +59,7 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	for table := stored; ; {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
 		var silenceCheck <-chan time.Time
-		_ = n.guard.Do(partNames, state, func() { // after a panic the last table stays
+		_ = n.guard.Do(partNames, state, func() { // if the build panics, keep serving the previous table
 			if table = names.Build(state, n.reports.readyCopies(state), table); table.DropSilent(n.silenceChecker(state)) {
 				silenceCheck = time.After(n.pace.Heartbeat()) // a host that falls silent sends no report, so a timer is needed
 			}
@@ -108,8 +108,8 @@ func (n *NamesTable) update(change func() bool) bool {
 	return changed
 }
 
-// After waits up to wait for changes after a cursor, and returns them. It fails
-// with a *consensus.NotLeaderError as soon as this host does not lead.
+// After is a long poll for changes to the service discovery table since the request's cursor. It returns as soon as there is
+// a change, or when maxWait has passed. It fails with a *consensus.NotLeaderError as soon as this host is not the leader.
 func (n *NamesTable) After(ctx context.Context, read names.Read, wait time.Duration) (names.Update, error) {
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
@@ -176,7 +176,9 @@ func (o *HostReports) readyCopies(state *topology.State) map[string]names.Report
 		} else {
 			reportedCopies = names.NewReported(addr.Unmap(), r.Services.Ready)
 		}
-		if h.Worker { // accept only addresses in the worker's own subnet: hosts isolate copies by address
+		// Workers are not trusted, so drop copies whose IP address is outside the worker's subnet. Network isolation
+		// identifies copies by address, and a false one could bypass it.
+		if h.Worker {
 			maps.DeleteFunc(reportedCopies.Ready, func(_ topology.CopyKey, l names.Listening) bool {
 				return l.Own.IsValid() && (h.Block == 0 || !state.Network().Block(h.Block).Contains(l.Own))
 			})

@@ -18,8 +18,8 @@ func (l *Leader) Observations(state *topology.State) topology.Observations {
 	return l.observe(state, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.View(), time.Now())
 }
 
-// observe combines reports, gossip, leases, the action budget, the failure gate and the
-// freeze. Decisions, status and plans all use it, so they agree.
+// observe collects the planner's input that is not in the Raft state, such as host reports, gossip status and lease ages.
+// The leader's loop, status queries and dry runs all use it, so they agree.
 func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.View, now time.Time) topology.Observations {
 	obs := l.reports.observe(state.Hosts(), members, now)
 	l.inquiry.Load().markUnreachable(obs)
@@ -65,8 +65,8 @@ func (l *Leader) failureGateState(now time.Time) (shut bool, calmFor time.Durati
 	return l.gate.Shut, l.gate.CalmFor(now)
 }
 
-// updateFailureGate records the state of the failure gate. While the gate is shut, it also records the unhealthy hosts as the
-// cause.
+// updateFailureGate stores the state of the failure gate, which closes to pause automatic moves while too many hosts are
+// unhealthy. While the gate is closed, it also records which hosts are unhealthy.
 func (l *Leader) updateFailureGate(shut, calm bool, state *topology.State, obs topology.Observations, now time.Time) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
@@ -80,7 +80,8 @@ func (l *Leader) updateFailureGate(shut, calm bool, state *topology.State, obs t
 	}
 }
 
-// resetGateForRemovedHosts opens the failure gate if it is shut because of hosts that have since been removed.
+// resetGateForRemovedHosts lets automatic moves resume if they were paused because of failed hosts that have since been
+// removed from the mesh.
 func (l *Leader) resetGateForRemovedHosts(state *topology.State) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()

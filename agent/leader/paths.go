@@ -82,14 +82,15 @@ func (q *reachabilityVerdicts) markUnreachable(obs topology.Observations) {
 	}
 }
 
-// addNotes adds a sentence for each broken path to notes, which hold the closed ports by host. q may be nil.
+// addNotes appends a warning for each broken network path. The map is keyed by the destination host, and already holds the
+// warnings about closed ports. The receiver may be nil.
 func (q *reachabilityVerdicts) addNotes(notes map[string][]string, linkPort int) {
 	if q == nil {
 		return
 	}
 	closed, found := maps.Clone(notes), q.PathNotes(q.reports, linkPort)
 	for _, p := range slices.SortedFunc(maps.Keys(found), reach.Path.Compare) {
-		if p.Link || len(closed[p.Host]) == 0 { // a note on a closed port is more specific than one on an unreachable address
+		if p.Link || len(closed[p.Host]) == 0 { // skip the generic warning if a closed port already explains the failure
 			notes[p.Host] = append(notes[p.Host], found[p])
 		}
 	}
@@ -108,8 +109,8 @@ func unreachedHosts(r api.Report) (misses []topology.MissedHost) {
 	return misses
 }
 
-// cordonOf returns the cordon of a host according to its current report. The gossip tag counts only while reports are
-// missing, as from a host whose disk hangs, so gossip alone moves no copy.
+// cordonOf returns why a host has cordoned itself, or "". The host's current report is authoritative. Its gossip tag is only
+// a fallback for when reports stop arriving, for example because its disk hangs.
 func cordonOf(r mesh.Reported, m gossip.Member) topology.Cordon {
 	if report, ok := r.Current(); ok {
 		return topology.Cordon(clip.Text(string(report.Cordon.Cause)))

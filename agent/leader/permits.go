@@ -47,8 +47,8 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 	return permit, err
 }
 
-// Lend grants a host tokens from the action budget, the mesh's rate limit for automatic actions. Agents of the first release
-// call Lend and then Act in place of Permit.
+// Lend grants a host rate-limit tokens for automatic actions. It exists for agents of the first release, which request a
+// token and commit the action in two separate calls. Newer agents use Permit.
 func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanResponse, error) {
 	state, denied, err := l.checkMeshAllowsActions(ctx)
 	if err != nil {
@@ -59,15 +59,15 @@ func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanRespons
 		denied = state.Refuses(req.For[0], req.Host)
 	}
 	if denied != "" {
-		req.Tokens = 0 // grant nothing, but still settle the host's earlier charges
+		req.Tokens = 0 // grant no new tokens, but still record which earlier ones the host has used
 	}
 	resp, err := l.budget.charge(ctx, req)
 	resp.Why = cmp.Or(denied, resp.Why)
 	return resp, err
 }
 
-// Act commits an action for which the host has got a budget token from Leader.Lend. Agents of the first release use these
-// two calls in place of Permit.
+// Act commits an automatic action, such as a drain or an eviction, for a host that already holds a rate-limit token for it.
+// It exists for agents of the first release. Newer agents use Permit, which also grants the token.
 func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
 	state, denied, err := l.checkMeshAllowsActions(ctx)
 	switch {
@@ -75,7 +75,8 @@ func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
 		return err
 	case denied != "":
 		return refusalError(api.CodeRejected, a, denied)
-	case a.Loan == 0: // without a token, the state machine would treat the command as an operator's
+	// Loan is the ID of the rate-limit grant. Without it, the command would pass for an operator's and bypass the limit.
+	case a.Loan == 0:
 		return refusalError(api.CodeInvalid, a, "no token of the budget pays for it")
 	}
 	if err := l.checkAction(state, a); err != nil {
@@ -89,7 +90,7 @@ func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *topology.St
 	state, err = l.cfg.Mesh.Raft.Settled(ctx)
 	switch d := l.Decision(); {
 	case err != nil:
-	case d == nil: // this leader does not know the state of the failure gate yet
+	case d == nil: // the planner has not run yet, so a mass failure of hosts cannot be ruled out
 		err = &consensus.NotLeaderError{}
 	case l.cfg.Freeze.View().Whole():
 		denied = "the mesh is frozen"
@@ -126,8 +127,8 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	return nil
 }
 
-// commitAction commits an action to the log, at most once for each key. The state machine lets each budget token be
-// spent only once.
+// commitAction writes an automatic action to the Raft log. A retry with the same idempotency key has no further effect. The
+// state machine also ensures that no rate-limit token is spent twice.
 func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, key string) error {
 	node := l.cfg.Mesh.Raft.Node()
 	if node == nil {

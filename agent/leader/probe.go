@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// probeTimeout is how long the kernel of a host that looks dead has to accept a connection. Such a host is probed
-// twice in each heartbeat.
+// probeTimeout is the TCP connect timeout for probing a host that looks dead. Such a host is probed twice per heartbeat
+// interval.
 const probeTimeout = time.Second
 
 // hostProber distinguishes a hung agent from a dead host. If the agent hangs, the kernel still

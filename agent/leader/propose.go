@@ -16,10 +16,10 @@ type proposer struct {
 	lastRejection string // the last rejection that was logged
 }
 
-// propose commits the commands of a decision in order. It returns the longest time until the
-// next decision, and whether it reached the last command. A rejection normally means that the
-// state has changed, and causes a new decision. A command that can never be committed, or is
-// rejected twice at one revision, is skipped so that it blocks no other.
+// propose commits the planner's commands in order. It returns how soon the planner should run again, and whether all
+// commands were handled. A rejection usually means that the plan is stale, so propose stops and asks for a new plan at once.
+// If replanning cannot help, or has not helped at this revision, the rejected command is skipped so that it does not block
+// the rest.
 func (p *proposer) propose(cmds []topology.Command, revision uint64, apply func(topology.Command) (topology.Result, error)) (again time.Duration, proposedAll bool) {
 	for _, cmd := range cmds {
 		res, err := apply(cmd)

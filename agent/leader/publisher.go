@@ -31,7 +31,7 @@ type publisher struct {
 	skipped      map[string]uint64
 	lastFact     topology.Fact         // the last outbox entry that this leader published as an event
 	publishedTo  uint64                // all outbox entries up to this log index are published
-	acked        uint64                // log index up to which the publication is acknowledged in the Raft log
+	acked        uint64                // the last value of publishedTo that was committed to Raft
 	unackedSince time.Time             // when the oldest outbox entry that is not yet acknowledged was published
 	obs          topology.Observations // the input of the last decision
 }
@@ -44,8 +44,8 @@ func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *p
 	}
 }
 
-// beginTerm resets the publisher for a new term, and emits LeaderElected. vacant is when the previous leader was last heard
-// from; that leader has already published the host changes before then.
+// beginTerm resets the publisher for a new Raft term, and emits LeaderElected. Host failures from before the last contact
+// with the previous leader are not emitted, because that leader has already done so.
 func (t *publisher) beginTerm(term, revision uint64, vacant time.Time) {
 	t.lastMembers, t.lastLeaderHeard = nil, vacant
 	t.suspectSince, t.healthEventID = map[string]time.Time{}, map[string]string{}
@@ -60,7 +60,7 @@ func (t *publisher) emitLeaderLost(term uint64) {
 // emitMemberChanges emits the failures and recoveries of hosts since the last call.
 func (t *publisher) emitMemberChanges(now []gossip.Member, state *topology.State) {
 	if t.lastMembers != nil && len(now) > 0 && len(now) == len(t.lastList) && &now[0] == &t.lastList[0] {
-		return // unchanged, because gossip replaces its list when a member changes
+		return // same slice as last time; gossip makes a new one whenever a member changes
 	}
 
 	next := mesh.ByName(now)

@@ -16,13 +16,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// ackDelay delays the log entry that acknowledges published facts, so that a burst of decisions
-// needs only one. If the leader dies meanwhile, the next one publishes them again with the same
-// ids.
+// ackDelay is how long the leader waits before it marks outbox entries as published in Raft, so that one write covers a
+// whole burst. If the leader dies meanwhile, the next one publishes those events again with the same IDs.
 const ackDelay = leaderTick
 
-// emitOutboxEvents publishes each new outbox entry (a fact) once per leader, and returns the log index up to which all are
-// published. It stops at a fact that cannot be recorded, and resumes there at the next call.
+// emitOutboxEvents publishes each new outbox entry as an event, and returns the log index up to which all are published. If
+// an event cannot be recorded, it stops and resumes there at the next call.
 func (t *publisher) emitOutboxEvents(list []topology.Fact, state *topology.State) uint64 {
 	for i, f := range list {
 		if f.Index < t.lastFact.Index || f.Index == t.lastFact.Index && f.Nth <= t.lastFact.Nth && t.lastFact.Index != 0 {
@@ -42,7 +41,7 @@ func (t *publisher) emitOutboxEvents(list []topology.Fact, state *topology.State
 	return t.publishedTo
 }
 
-// outboxEventID returns the ID of the event that publishes the outbox entry f, or "" for the zero Ref.
+// outboxEventID returns the ID of the event that publishes an outbox entry, or "" for the zero Ref.
 func outboxEventID(f topology.Ref, mesh string) string {
 	if f.Index == 0 {
 		return ""
@@ -55,8 +54,9 @@ func CauseID(c topology.Cause, mesh string) string {
 	return cmp.Or(c.Event, outboxEventID(c.Fact, mesh))
 }
 
-// eventFor returns the event for an outbox entry; data is nil if the entry has no event. The subject of a reflex's event
-// names this host, because a host may not publish under the subjects of other hosts.
+// eventFor converts an outbox entry into an event's subject and payload. The payload is nil if no event is due. Subjects of
+// events about reflex rules contain a host name. The leader uses its own, because it may not publish under another host's
+// name.
 func (t *publisher) eventFor(f topology.Fact, state *topology.State) (subject string, data events.Payload) {
 	switch {
 	case f.Staged != nil:
@@ -134,14 +134,16 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		return events.HostUndrained{By: f.By}
 	}
 	joined := events.HostJoined{ID: f.Host.ID}
-	if strings.HasPrefix(f.By, trust.RoleToken+"/") { // below feature level AccessLevel, f.By names the seed host and not a join token
+	// Show the requester only if it is a join token. Meshes at an older feature level record the host that relayed the join
+	// instead.
+	if strings.HasPrefix(f.By, trust.RoleToken+"/") {
 		joined.By = f.By
 	}
 	return joined
 }
 
-// publishOutbox publishes the outbox. From time to time it flushes the events to disk and then
-// acknowledges them in the log.
+// publishOutbox emits an event for each new entry in the outbox, the queue of decisions in the Raft state. Periodically it
+// flushes those events to disk, and then commits a command that removes them from the outbox.
 func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, state *topology.State) {
 	t := l.publisher
 	if state.OutboxEmpty() {

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	// settleTime limits how long a new leader waits for the reports of all live hosts before it decides. The value is for a
-	// small mesh; mesh.Silence scales it with the heartbeat interval.
+	// settleTime is how long a new leader waits at most for all live hosts to report before it starts to place and move
+	// copies. The wait grows with the heartbeat interval in a larger mesh.
 	settleTime = 5 * time.Second
-	// arriveTime is how long a newly enrolled host may take to appear in gossip. The value is for a small mesh; mesh.Silence
-	// scales it with the heartbeat interval.
+	// arriveTime is how long a newly enrolled host may take to appear in gossip. The time grows with the heartbeat interval
+	// in a larger mesh.
 	arriveTime = 10 * time.Second
 )
 
-// HostReports holds the leader's knowledge beyond the log: the last report of each host, and since when gossip has
-// considered each host down. Every voter keeps one, so that a new leader knows since when a host is gone; the reports
-// themselves reach only the leader. It is safe for concurrent use.
+// HostReports is the leader's in-memory view of the hosts: the last report of each, and how long gossip has considered it
+// down. Only the leader receives reports. Followers track the downtimes too, so that these survive a change of leader. It is
+// safe for concurrent use.
 type HostReports struct {
 	pace mesh.Pace
 	// inherited is the revision at which this host's term as leader began. Hosts that were enrolled before then do not
@@ -46,8 +46,8 @@ type HostReports struct {
 	firstSeenAt  map[string]time.Time // when each host was first seen in the roster, by host id
 	waitingSince time.Time            // when this host's term began, or it last resumed after a stall
 	lastRan      time.Time            // time of the last resetIfLeaderStalled call, used to detect stalls of the leader
-	heartbeat    time.Duration        // the heartbeat interval at lastRan
-	lastReading  clockReading         // the last majority time of the hosts' clocks
+	heartbeat    time.Duration        // the heartbeat interval that was in force during that call
+	lastReading  clockReading         // cached result of comparing the hosts' clocks
 	version      uint64               // counts the reports that changed something
 	changed      chan struct{}        // closed at the next change
 
@@ -68,11 +68,12 @@ type receivedReport struct {
 // does not count, so that a slow restart is not taken for a failure.
 type Unready struct {
 	generation uint64
-	stopping   bool // the copy has been stopping since it was last ready
+	stopping   bool // the copy went straight from ready to stopping, and has not exited yet
 	Since      time.Time
 }
 
-// UnreadySince returns the unready copies of r, by ID. A copy that was already unready in last keeps its start time.
+// UnreadySince returns, by copy ID, when each unready copy in the report stopped being ready. The times are carried over
+// from the previous result where possible.
 func UnreadySince(last map[string]Unready, r api.Report, now time.Time) map[string]Unready {
 	out := map[string]Unready{}
 	for _, c := range r.Copies {
@@ -110,8 +111,8 @@ func (o *HostReports) beginTerm(now time.Time) {
 	o.resetReports(now)
 }
 
-// resetReports sets the current reports aside, and starts the period in which hosts have to send new ones. The caller holds
-// mu.
+// resetReports makes every host count as not having reported yet, and restarts the wait for reports. The old reports are
+// kept only as the base for incremental ones. The caller holds mu.
 func (o *HostReports) resetReports(now time.Time) {
 	maps.Copy(o.previous, o.byHost)
 	clear(o.byHost)
@@ -124,9 +125,9 @@ func (o *HostReports) resetReports(now time.Time) {
 // mesh; mesh.Silence scales it with the heartbeat interval.
 const stallLimit = mesh.MissedReport - mesh.ReportEvery
 
-// resetIfLeaderStalled detects stalls of the leader, and must be called at least once in each heartbeat while this host leads.
-// After a stall it sets the reports aside and gives all hosts time to report again. Otherwise they would look silent,
-// and the failure gate (S9) would stay shut for minutes, even in a later term.
+// resetIfLeaderStalled detects that the leader itself was paused, and then gives all hosts time to report again. Otherwise
+// they would all look silent at once. That would be taken for a mass failure and stop automatic moves for minutes, even in a
+// later term. The leader must call it at least once per heartbeat interval.
 func (o *HostReports) resetIfLeaderStalled(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -150,7 +151,7 @@ func (o *HostReports) store(r api.Report, now time.Time) (every time.Duration) {
 	delete(o.previous, r.Host)
 	since := now
 	if mesh.Reports(o.silence(last, now)) {
-		o.selected.note(last.Copies, now) // the copies selected in the previous report count as selected until now
+		o.selected.note(last.Copies, now) // assume that copies kept their role, such as primary, between the two reports
 		if ok && last.Boot == r.Boot {
 			since = last.since
 		}
@@ -176,9 +177,9 @@ func (o *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
 	return last.Addr
 }
 
-// Complete builds a full report by applying a host's incremental changes to its last stored report, even an outdated one. It
-// returns false if the host must send a full report instead. That happens if the changes are based on another report, or if
-// the host's changes have added up to more than api.MaxReport bytes, which bounds a report's growth.
+// Complete rebuilds a host's full report by applying a diff to its last stored report, however old that is. It returns false
+// if the host must send a full report instead, normally because the diff has another base. It also does so after every
+// api.MaxReport bytes of diffs, so that a host cannot grow its stored report without limit.
 func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
 	o.mu.Lock()
 	base, ok := o.byHost[c.Host]
@@ -196,8 +197,9 @@ func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (ap
 	return base.With(c), true
 }
 
-// silence returns how long a host has not reported, scaled by mesh.Silence. A leader that lacks CPU time receives
-// reports late, so its own heartbeat is used if that is longer than the host's.
+// silence returns the time since a host's last report, normalized to the heartbeat interval of a small mesh so that fixed
+// thresholds apply. If the leader is overloaded and has lengthened its own interval, the host gets that allowance too,
+// because the delay may be the leader's.
 func (o *HostReports) silence(r receivedReport, now time.Time) time.Duration {
 	return mesh.Silence(now.Sub(r.at), max(r.every, o.heartbeat))
 }
@@ -290,7 +292,7 @@ func (o *HostReports) Of(host string, now time.Time) mesh.Reported {
 	return o.lastReportLocked(host, now)
 }
 
-// lastReportLocked is Of for a caller that holds mu.
+// lastReportLocked returns the last report of a host, with its age. The caller holds mu.
 func (o *HostReports) lastReportLocked(host string, now time.Time) mesh.Reported {
 	r, ok := o.byHost[host]
 	if !ok {
@@ -299,8 +301,8 @@ func (o *HostReports) lastReportLocked(host string, now time.Time) mesh.Reported
 	return mesh.NewReported(r.Report, now.Sub(r.at), o.silence(r, now))
 }
 
-// portProbeResults returns, by reporting host, the results of its port probes. Unless always is set, it returns none if every
-// host reaches all ports.
+// portProbeResults returns the results of each reporting host's port probes. To save work it returns none when no probe has
+// failed, unless evenIfAllOpen is true.
 func (o *HostReports) portProbeResults(now time.Time, always bool) map[string]reach.Result {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -331,8 +333,8 @@ func (o *HostReports) trackDownHosts(members []gossip.Member, now time.Time) {
 	}
 }
 
-// observeAsFollower records and returns which hosts are alive in gossip, while another host leads. early reports whether some host
-// counts as alive only because it is new.
+// observeAsFollower records and returns which hosts are alive in gossip, while another host leads. The boolean is true if a
+// newly joined host is not in gossip yet and is only assumed to be alive.
 func (o *HostReports) observeAsFollower(hosts []topology.Host, members []gossip.Member, now time.Time) (obs topology.Observations, early bool) {
 	o.trackDownHosts(members, now)
 	all := mesh.ByName(members)
@@ -356,8 +358,8 @@ func (o *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
 	}
 }
 
-// isAlive reports whether a host is alive in gossip. A host that gossip does not know yet counts as alive for
-// arriveTime, because several new hosts at once must not shut the failure gate (S9).
+// isAlive reports whether a host is alive in gossip. A new host that gossip does not know yet counts as alive for
+// arriveTime. Otherwise several hosts joining at once would look like a mass failure, which pauses automatic moves.
 func (o *HostReports) isAlive(h topology.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
 		return o.isInJoinGracePeriod(h, now)
@@ -411,7 +413,9 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 
 	// Everything below needs a report, except that a cordon may also come from gossip.
 	r, ok := o.byHost[h.Name]
-	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) { // a new leader trusts the gossiped cordon only once the host's report is overdue
+	// A report is more reliable than gossip. If this leader has none yet, wait until it is overdue before falling back on
+	// gossip.
+	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) {
 		ho.Cordon = cordonOf(o.lastReportLocked(h.Name, now), m)
 	}
 	if !ok || r.HostID != h.ID {
@@ -434,7 +438,9 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints, ho.Paths = r.Data, r.paths
 	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free
-	if m.Name == "" && !r.Volumes { // not in gossip yet, but a host without volume support must be at feature level 0
+	// The feature level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
+	// volumes, so that reveals level 0.
+	if m.Name == "" && !r.Volumes {
 		ho.LevelsBehind = topology.Level
 	}
 
@@ -483,8 +489,8 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		if id, err := workload.ParseCopyID(c.ID); err == nil {
 			co := c.Obs(age)
 			if u, ok := r.unready[c.ID]; ok {
-				// Both the leader and the host measure how long the copy has been unready. Use the longer time: the leader's
-				// restarts when the leader changes, and the host's when its agent restarts.
+				// Both the leader and the host measure how long the copy has been unready. Either timer can be reset, by a
+				// change of leader or by a restart of the agent, so use the longer time.
 				co.UnreadyFor = max(now.Sub(u.Since), time.Duration(c.UnreadyMS)*time.Millisecond+age, 1)
 			}
 			ho.Copies[topology.CopyKey{App: id.App, N: id.N}] = co
@@ -493,11 +499,10 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	return ho
 }
 
-// reportAge scales the age of a host's last report for HostObs.ReportAge, whose thresholds assume a small mesh. every is the
-// host's heartbeat interval, and downFor is how long gossip has considered it dead. Once a report is overdue, the host
-// counts as late as quickly as in a small mesh. It counts as silent after two and a half heartbeats, or after one if gossip
-// has also considered it dead for that long. By then all hosts that failed at the same time are late too, so the failure
-// gate (S9) sees them all.
+// reportAge converts the age of a host's last report to the time scale of a small mesh, for which the planner's thresholds
+// are set. A large mesh has a longer heartbeat interval. A host there is treated as failed after 2.5 intervals, or after
+// about one if gossip has also seen it down that long. An overdue report still counts as late without extra delay. So when
+// many hosts fail together, the planner sees them all as late before it acts on the first.
 func reportAge(age, every, downFor time.Duration) time.Duration {
 	extra := every - mesh.ReportEvery
 	overdue := age - extra

@@ -8,14 +8,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// lastSelectedByPort records, for each port of an app, when it last had a selected copy: one that passes the port's role check
-// and so gets its connections.
+// lastSelectedByPort records when each app port last had a copy in the role that it routes to, such as a database's primary.
 type lastSelectedByPort map[appPort]time.Time
 
 type appPort struct{ app, port string }
 
-// maxSelections limits the entries of a lastSelectedByPort map, which outlive their apps. A full map is cleared; the next
-// reports restore the current entries.
+// maxSelections caps the size of a lastSelectedByPort, because entries of deleted apps are never removed. A full map is
+// cleared, and the next reports refill it.
 const maxSelections = 1 << 14
 
 func (s lastSelectedByPort) note(copies []api.CopyReport, now time.Time) {
@@ -30,7 +29,8 @@ func (s lastSelectedByPort) note(copies []api.CopyReport, now time.Time) {
 	}
 }
 
-// LastSelected returns when a port last had a selected copy, or else when this leader began to wait for reports.
+// LastSelected returns when an app's port last had a copy in the role that it routes to, such as a database's primary. If
+// this leader has seen none, it returns when the leader began to wait for reports.
 func (o *HostReports) LastSelected(app, port string) time.Time {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -12,12 +12,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// stopPermitValidity is how long after its request a host may begin to stop a copy under the leader's permit.
+// stopPermitValidity is how long the leader's permission to stop a copy stays valid, counted from the host's request.
 const stopPermitValidity = 3 * time.Second
 
-// stopPermits remembers the ready copies that the leader has allowed a reflex to stop without violating update.min_ready. It
-// keeps each one until the host's reports must show the stop. The permits are not in the Raft log, so a new leader waits
-// until those of the previous one have expired. It is safe for concurrent use.
+// stopPermits tracks the ready copies that hosts have been given permission to stop. They count as down when
+// update.min_ready is checked, even before a host report shows the stop. Permissions are kept only in memory, so a new
+// leader waits until any from the previous one have expired. It is safe for concurrent use.
 type stopPermits struct {
 	requests chan stopRequest // the leader's loop answers these between two decisions
 
@@ -53,8 +53,8 @@ func (t *stopPermits) observe(obs *topology.Observations, now time.Time) {
 	}
 }
 
-// permitStop answers a host's request to stop a ready copy (api.ActTake). The action affects only that host, so it
-// costs no budget token.
+// permitStop answers a host's request to stop one of its ready copies. The action affects only that host, so the mesh-wide
+// rate limit does not apply.
 func (l *Leader) permitStop(ctx context.Context, state *topology.State, a api.ActRequest) (api.Permit, error) {
 	if a.N == nil {
 		return api.Permit{}, refusalError(api.CodeInvalid, a, "it names no copy")
@@ -77,13 +77,15 @@ func (l *Leader) permitStop(ctx context.Context, state *topology.State, a api.Ac
 	return api.Permit{ValidMS: stopPermitValidity.Milliseconds(), Hosts: state.NumHosts()}, nil
 }
 
-// answerStopRequest decides whether update.min_ready allows a host to stop a copy. It runs in the leader's loop, so that no
-// decision and no other host's request counts on that copy meanwhile.
+// answerStopRequest decides whether an app would still meet update.min_ready if the copy were stopped. It runs in the
+// leader's loop, so that it cannot race with the planner or with other such requests.
 func (l *Leader) answerStopRequest(state *topology.State, ask stopRequest) {
 	why := "the planner of the leader has failed"
 	// The error is ignored because the guard itself reports a panic.
 	_ = l.cfg.Guard.Do(partPlanner, state, func() { why = planner.Needed(state, l.Observations(state), ask.key) })
-	if why == "" { // within three heartbeats the host reports the stop, or its copies count as down anyway
+	// The stop is permitted, so count the copy as down for now. Three heartbeats are enough: by then the host has either
+	// reported the stop or is itself considered down.
+	if why == "" {
 		l.stopPermits.add(ask.key, time.Now().Add(stopPermitValidity+3*l.cfg.Mesh.Pace.Heartbeat()))
 	}
 	ask.refusal <- why

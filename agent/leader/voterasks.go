@@ -61,8 +61,8 @@ func (v *voterRequestBackoff) recordAnswer(host string, ok bool, now time.Time) 
 	v.hosts[host] = a
 }
 
-// failingSince returns since when a host has failed to answer the leader's requests. It returns zero if the next request is
-// due, or the host has complied.
+// failingSince returns when the leader's requests to start or stop a host's Raft server began to fail. The result is
+// non-zero only while the leader is backing off from that host. It is zero once the server is in the requested state.
 func (v *voterRequestBackoff) failingSince(host string, runs bool, alive, now time.Time) time.Time {
 	v.mu.Lock()
 	defer v.mu.Unlock()

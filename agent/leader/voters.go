@@ -46,8 +46,8 @@ type voterManager struct {
 	retiring map[string]time.Time // when each host last asked to leave; by ID, because a new host may take the name
 }
 
-// retire marks a host as leaving, so that it is removed from the voters at once. The host repeats its request until it
-// is removed, so a new leader learns of the request, and an abandoned request expires.
+// retire marks a host as leaving, so that it is removed from the voters at once. The mark is kept only in memory and expires
+// after retireRequestTTL. The host must therefore repeat its request until it has been removed.
 func (k *voterManager) retire(hostID string, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -61,8 +61,8 @@ func (k *voterManager) isRetiring(hostID string, now time.Time) bool {
 	return ok && now.Sub(at) < retireRequestTTL
 }
 
-// reconcile makes at most one change to the set of voters, as the leader of term. It does nothing until voterCheckInterval
-// has passed since the last check.
+// reconcile makes at most one change to the set of voters. The caller must be the leader in the given Raft term. It does
+// nothing until voterCheckInterval has passed since the last check.
 func (k *voterManager) reconcile(ctx context.Context, node *consensus.Node, term uint64) {
 	now := time.Now()
 	if now.Before(k.nextCheck) {
@@ -93,7 +93,8 @@ func (k *voterManager) reconcile(ctx context.Context, node *consensus.Node, term
 	}
 }
 
-// recordSecretReaders records in the log which hosts can read all secrets, so that the removal of such a host can list them.
+// recordSecretReaders marks each host that runs a Raft server as having had access to all secrets. When such a host is later
+// removed, the operator can then be shown which secrets it could read.
 func (k *voterManager) recordSecretReaders(ctx context.Context, node *consensus.Node, state *topology.State) {
 	if topology.SecretsOf(state).Len() == 0 {
 		return
@@ -136,7 +137,9 @@ func (k *voterManager) candidates(state *topology.State, servers []consensus.Pee
 		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest feature level
 		id := mesh.ServerOf(m, h.ID)
 		if state.Level() >= topology.AccessLevel && isUnlistedLegacyServer(id, servers) {
-			level = 0 // level 0 makes the leader stop this Raft server; the host may then start a new one
+			// Pretend that the server runs the oldest release, so that the leader stops it. The host can then start a fresh
+			// one.
+			level = 0
 		}
 		out = append(out, consensus.Candidate{
 			ID:    id,
@@ -152,13 +155,15 @@ func (k *voterManager) candidates(state *topology.State, servers []consensus.Pee
 	return out
 }
 
-// isUnlistedLegacyServer reports whether a Raft server has an old-style ID, which contains no host ID, and is not in the Raft
-// configuration. Such a server must authenticate with the CA key from its log, and its log may be too old or empty for that.
+// isUnlistedLegacyServer reports whether a Raft server has an old-style ID, without a host ID, and is not in the Raft
+// configuration. Such a server may be unable to join. It authenticates with the mesh's CA key, which is stored in the Raft
+// state, and it may not have received that state yet.
 func isUnlistedLegacyServer(id string, servers []consensus.Peer) bool {
 	return id != "" && consensus.HostOf(id) == "" && !slices.ContainsFunc(servers, func(p consensus.Peer) bool { return p.ID == id })
 }
 
-// updateFirstSeenTimes returns since when each host of set has been in it, given the previous result.
+// updateFirstSeenTimes returns a first-seen time for each of the given hosts. A host keeps its previous time if it has one,
+// and otherwise gets the current time.
 func updateFirstSeenTimes(since map[string]time.Time, set map[string]bool, now time.Time) map[string]time.Time {
 	out := make(map[string]time.Time, len(set))
 	for host := range set {

@@ -1,6 +1,7 @@
-// Package leases keeps the times that guarantee at most one running copy of a singleton (S4): when a leader learned of
-// each renewal, when a holder renews, and until when the holder may run its copy. It does no I/O and reads no clock.
-// Callers pass the time of CLOCK_BOOTTIME, which includes time in suspend and cannot be set.
+// Package leases implements the lease timing that guarantees at most one running copy of a singleton app. On the leader, it
+// tracks how long each lease has gone without renewal. On the holder, it decides when to renew and when the copy must stop.
+// It does no I/O and reads no clock. Callers pass in CLOCK_BOOTTIME readings, which include time in suspend and cannot be
+// set.
 package leases
 
 import (
@@ -12,8 +13,8 @@ import (
 
 // Book records when a leader learned of each lease's last renewal. It is not safe for concurrent use.
 //
-// Book is level-triggered: a renewal gets the time of the first Look at a state that includes it, which is never
-// before the renewal was applied. A late Look only lengthens the wait.
+// A renewal in the Raft log is timestamped when Book.Look first sees it, which may be some time after it was applied. That
+// errs on the safe side: the leader only waits longer before it gives the lease to another host.
 type Book struct {
 	seen map[string]renewal
 }
@@ -21,14 +22,15 @@ type Book struct {
 type renewal struct {
 	token, index uint64
 	loggedAt     time.Duration // when the leader learned of the last renewal that is in the Raft log
-	at           time.Duration // when the leader learned of the last renewal, in the log or by Extend
+	at           time.Duration // time of the last renewal, whether it was logged in Raft or made only in memory
 }
 
-// TakeOffice makes every lease count as renewed now. A new leader calls it after its first Raft barrier and before any
-// Look: the state then has all renewals by earlier leaders, but not their times.
+// TakeOffice makes every lease count as just renewed, because a new leader does not know when its predecessors last renewed
+// them. Call it after the new leader's first Raft barrier, before any other method.
 func (b *Book) TakeOffice() { b.seen = nil }
 
-// Look records the renewals that are new in leases, and returns, by app, the time since the last renewal.
+// Look returns the time since each lease was last renewed, keyed by app. A renewal that it has not seen before counts as
+// having happened just now.
 func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topology.LeaseObs {
 	seen := make(map[string]renewal, len(leases))
 	obs := make(map[string]topology.LeaseObs, len(leases))
@@ -44,12 +46,13 @@ func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topol
 	return obs
 }
 
-// Extend renews a lease in the leader's memory, without a log entry. The leader must then confirm its term before it
-// answers the holder. inherited is the end of the log when the leader's term began.
+// Extend renews a lease in the leader's memory, without a Raft entry. The leader must then confirm its leadership before it
+// answers the holder. termStartIndex is the last log index of earlier terms, and shows whether this leader has logged a
+// renewal yet.
 //
-// Extend returns false if the renewal needs a log entry. Only an entry can prevent a grant to another host, and such a grant
-// may be under way in two cases: the grace period has passed, or this term has not logged a renewal yet. An entry is also
-// needed if the last one is older than logEvery, unless logEvery is 0.
+// It returns false if the renewal must go through Raft instead. That is the case for an expired lease and for this leader's
+// first renewal of a lease: a grant to another host might be in flight, and only a Raft entry can invalidate it. A non-zero
+// logEvery also forces an entry at that interval.
 func (b *Book) Extend(l topology.Lease, inherited uint64, logEvery, now time.Duration) bool {
 	r := b.seen[l.App]
 	if r.token != l.Token || r.index <= max(inherited, l.Token) || now-r.at >= l.Timers.Grace || logEvery > 0 && now-r.loggedAt >= logEvery {
@@ -81,7 +84,7 @@ type renewalRequest struct {
 	at    time.Duration
 }
 
-// Sent identifies a renewal request by the time that was read just before it was sent.
+// Sent records when a renewal request was sent. The renewed lease's deadline is counted from that time.
 type Sent struct {
 	at     time.Duration
 	pauses int
@@ -93,14 +96,14 @@ type Tick struct {
 	// and forget its deadline, before it calls Tick again. The other fields are unset.
 	Paused bool
 	Ask    []topology.LeaseRef // the leases to renew now
-	Sent   Sent                // identifies the request that renews the leases in Ask; pass it to Holder.Deadline
+	Sent   Sent                // send time of this renewal; pass it to Holder.Deadline if the leader agrees
 	Next   time.Duration       // longest delay until the next call of Tick; 0 if none is needed until the leases change
 }
 
-// Tick decides which of the held leases to renew. Call it when Tick.Next has passed or the leases have changed. Read
-// now just before the call, and send the request after it.
+// Tick decides which of the held leases to renew. Call it whenever the leases change, and after the delay that its last
+// result asks for. Pass a fresh clock reading, and send the renewal request only after the call.
 func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
-	if len(held) == 0 { // without leases a pause is harmless
+	if len(held) == 0 { // nothing to renew, and no need to detect a suspended host or agent
 		h.started, h.requests = false, nil
 		return Tick{}
 	}
@@ -134,8 +137,8 @@ func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
 	return out
 }
 
-// Missed records that a renewal request got no answer, so that the next Tick repeats it. An agent that has just
-// started knows no other host yet, and its leases could expire before their next regular renewal.
+// Missed records that a renewal request got no answer, so that it is retried at the next tick. This matters after an agent
+// restart: the first request often fails because no leader is known yet, and the next regular renewal could come too late.
 func (h *Holder) Missed(s Sent, refs []topology.LeaseRef) {
 	for _, ref := range refs {
 		if h.requests[ref.App] == (renewalRequest{ref.Token, s.at}) && s.pauses == h.pauses {
@@ -144,8 +147,8 @@ func (h *Holder) Missed(s Sent, refs []topology.LeaseRef) {
 	}
 }
 
-// Deadline returns when a lease that was renewed by request s expires. It returns false if the holder has been paused
-// since.
+// Deadline returns when a renewed lease expires, counted from when the request was sent. It returns false if the host or
+// agent has been suspended since then, which voids the renewal.
 func (h *Holder) Deadline(s Sent, hold time.Duration) (time.Duration, bool) {
 	return s.at + hold, s.pauses == h.pauses
 }

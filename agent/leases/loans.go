@@ -6,23 +6,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// LoanBook records when a leader learned of each loan, which is a grant of tokens from the action budget (S7) to a host.
-// From those times it finds the tokens that are free again. It is not safe for concurrent use.
+// LoanBook decides when spent rate-limit tokens become available again. The leader grants hosts such tokens for mesh-wide
+// automatic actions, and this type records when it learned of each grant. It is not safe for concurrent use.
 type LoanBook struct {
 	seen map[loanKey]time.Duration
 }
 
-// loanKey identifies a grant of budget tokens. The key changes when the host settles the grant (reports how many tokens it
-// spent), because that restarts the wait until the tokens are free.
+// loanKey identifies the timer of one grant of rate-limit tokens. When the host reports that it is done with the tokens, the
+// key changes and a new timer starts. The rate-limit window then counts from that report, the latest moment at which a token
+// can have been used.
 type loanKey struct{ id, settled uint64 }
 
-// TakeOffice resets the book when this host becomes leader, so that the wait for every loan's tokens starts again from now.
+// TakeOffice restarts the timers of all token grants. A new leader calls it, because it does not know how old they are.
 func (b *LoanBook) TakeOffice() { b.seen = nil }
 
-// Look records new loans, and returns the IDs of those whose budget tokens are free again, in rising order. Tokens are
-// free one budget window after the loan was settled, or else one window after the holder could last have spent them.
-// The waits allow for clock rates that are off by a tenth: a slow holder stretches its time by 1/0.9, and a fast
-// leader shortens its wait by 1/1.1.
+// Look returns the IDs of the token grants that no longer count against the rate limit, in ascending order. It also starts a
+// timer for each grant that it has not seen before.
 func (b *LoanBook) Look(loans []topology.Loan, now time.Duration) (free []uint64) {
 	seen := make(map[loanKey]time.Duration, len(loans))
 	for _, l := range loans {
@@ -40,7 +39,9 @@ func (b *LoanBook) Look(loans []topology.Loan, now time.Duration) (free []uint64
 	return free
 }
 
-// timeUntilFree returns how long the budget tokens of a loan stay taken, as measured by a clock that may run a tenth fast.
+// timeUntilFree returns how long a token grant counts against the rate limit. That is one topology.BudgetWindow after the
+// last moment at which the host could have used a token: when it reported being done, or else when the grant expired. The
+// result allows for a host clock that is 10% slow and a leader clock that is 10% fast.
 func timeUntilFree(l topology.Loan) time.Duration {
 	if l.Settled > 0 {
 		return onFastClock(topology.BudgetWindow)
@@ -48,5 +49,5 @@ func timeUntilFree(l topology.Loan) time.Duration {
 	return onFastClock(topology.BudgetWindow + l.Time*10/9)
 }
 
-// onFastClock returns d as measured by a clock that is a tenth fast, rounded up.
+// onFastClock lengthens a duration by 10%, so that it has really elapsed even if the local clock runs that much too fast.
 func onFastClock(d time.Duration) time.Duration { return d*11/10 + 1 }

@@ -12,7 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// scanPausePerHost, times the number of hosts, is the pause after each scan of the waiting reads.
+// scanPausePerHost limits how often the pending long polls are checked for changed assignments. It is multiplied by the
+// number of hosts.
 const scanPausePerHost = 20 * time.Microsecond
 
 // AssignmentWaits serves the blocking reads of assignments at a voter. A commit wakes only the
@@ -38,12 +39,12 @@ type AssignmentsRead struct {
 	Wait         time.Duration
 }
 
-// NewAssignmentWaits returns an AssignmentWaits. It wakes no read until Run is called.
+// NewAssignmentWaits returns an AssignmentWaits. Call Run to make it watch for changes.
 func NewAssignmentWaits(raft *RaftSlot, pace Pace) *AssignmentWaits {
 	return &AssignmentWaits{raft: raft, pace: pace, waiting: map[*assignmentWait]bool{}}
 }
 
-// Run wakes the reads whose assignments have changed, until ctx ends.
+// Run watches the Raft state until ctx ends. When a host's assignments change, it wakes that host's pending long poll.
 func (w *AssignmentWaits) Run(ctx context.Context) error {
 	for {
 		moved := w.raft.Changed()

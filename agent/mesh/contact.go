@@ -9,11 +9,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Contact records whether this host's reports reach a leader. Blocking reads wait on it after a failure, so that only
-// the report loop searches for the leader. It is safe for concurrent use.
+// Contact tracks whether this host's reports reach a leader. When a long poll fails, its caller waits here until a report
+// gets through again. That way only the report loop has to search for the leader. It is safe for concurrent use.
 type Contact struct {
 	pace    Pace
-	doubted chan struct{} // capacity 1; signalled when a blocking read has failed
+	doubted chan struct{} // capacity 1; signalled when a long poll to a voter has failed
 
 	mu       sync.Mutex
 	reported time.Time     // when a leader last received a report
@@ -25,8 +25,8 @@ func newContact(pace Pace) *Contact {
 	return &Contact{pace: pace, doubted: make(chan struct{}, 1), every: ReportEvery, restored: make(chan struct{})}
 }
 
-// Reported records that a leader has received a report of this host, directly or relayed. every is the interval until the
-// next report is due.
+// Reported records that a leader has received a report of this host, directly or relayed. The argument is the reporting
+// interval that the leader asked for.
 func (c *Contact) Reported(every time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,8 +43,8 @@ func (c *Contact) Holds() bool {
 	return !c.reported.IsZero() && Reports(Silence(time.Since(c.reported), c.every))
 }
 
-// Overdue converts silent, the time since the leader last answered, for thresholds that assume a small mesh. It subtracts
-// the amount by which this host's report interval exceeds ReportEvery.
+// Overdue takes the time since the leader last answered, and subtracts the part that is normal in a large mesh, where hosts
+// report less often. For example, with reports every 10 s instead of the usual 2 s, it subtracts 8 s.
 func (c *Contact) Overdue(silent time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,12 +58,12 @@ func (c *Contact) ReadWait() time.Duration {
 	return AssignmentsWait / ReportEvery * c.every
 }
 
-// Doubted returns a channel that is signalled when a blocking read has failed, so that a report can check the leader
-// before the next heartbeat.
+// Doubted returns a channel that is signalled when a long poll to a voter has failed. The report loop then sends its next
+// report early, to find out whether the leader is still there.
 func (c *Contact) Doubted() <-chan struct{} { return c.doubted }
 
-// AwaitRetry waits before a failed blocking read is retried; least is the minimum wait. In a larger mesh it goes on waiting
-// until a report reaches the leader, or the longest retry pause has passed.
+// AwaitRetry pauses before a failed long poll is retried. It waits at least minWait. It then keeps waiting until this host
+// is in contact with the leader again, up to a limit that grows with the number of hosts.
 func (c *Contact) AwaitRetry(ctx context.Context, least time.Duration) {
 	c.mu.Lock()
 	restored := c.restored

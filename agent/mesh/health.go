@@ -12,12 +12,13 @@ const (
 	// ReportEvery is the shortest heartbeat interval: how often a host of a small mesh reports when nothing changes. One
 	// late report does not count as missed. See Pace.Heartbeat.
 	ReportEvery = 2 * time.Second
-	// MissedReport is the age of a host's last report, as scaled by Silence, at which the host counts as silent.
+	// MissedReport is how long a host may go without reporting before it counts as silent. In a large mesh, where hosts
+	// report less often, the limit grows in proportion.
 	MissedReport = topology.MissedReport
 )
 
 // Silence scales the age of a host's last report so that it can be compared with fixed thresholds. The thresholds assume the
-// report interval ReportEvery, but hosts of a large mesh use a longer one (every). The age is shortened in proportion.
+// report interval ReportEvery. If the host's interval is longer, the age is shortened in proportion.
 func Silence(age, every time.Duration) time.Duration {
 	if every <= ReportEvery {
 		return age
@@ -25,8 +26,8 @@ func Silence(age, every time.Duration) time.Duration {
 	return time.Duration(float64(age) * float64(ReportEvery) / float64(every))
 }
 
-// Reports reports whether a host still counts as reporting. silence is the age of its last report, as scaled by the function
-// Silence.
+// Reports returns true if a host's last report is recent enough for the host to count as reporting. Pass the report's age
+// through Silence first.
 func Reports(silence time.Duration) bool { return silence < MissedReport }
 
 // Suspect reports whether a host has stopped reporting although gossip sees it alive. That stands in for memberlist's
@@ -35,12 +36,12 @@ func Suspect(o topology.HostObs) bool {
 	return o.Alive && !o.Left && !o.Joining && !Reports(o.ReportAge)
 }
 
-// FailureGate is the state of the failure gate (S9), which stops failover while too many hosts look unhealthy. It
-// records whether the gate is shut, and for how long it could have opened. It outlives leadership terms.
+// FailureGate is a circuit breaker for failover. It shuts when too many hosts look unhealthy at once, which stops automatic
+// moves. It reopens after enough hosts have been healthy for a while. Its state is kept across Raft terms.
 type FailureGate struct {
 	Shut      bool
-	calmSince time.Time       // when the number of unhealthy hosts fell low enough to open the gate; zero if it has not
-	unhealthy map[string]bool // ids of the hosts that have looked unhealthy since the gate shut
+	calmSince time.Time       // since when enough hosts have been healthy to resume failover; zero if too few are
+	unhealthy map[string]bool // IDs of the hosts that have looked unhealthy since failover was paused
 }
 
 // Blame records that a host looks unhealthy. Call it after Update.
@@ -54,8 +55,8 @@ func (g *FailureGate) Blame(hostID string) {
 	g.unhealthy[hostID] = true
 }
 
-// Pardon forgets the unhealthy hosts that were removed from the mesh. hosts is the mesh's size now. An operator has
-// confirmed the loss of those hosts, so the gate opens at once if few enough others have looked unhealthy.
+// Pardon stops counting unhealthy hosts that an operator has since removed from the mesh, because their loss is confirmed.
+// If the remaining failures are too few to pause failover, it resumes at once, without the usual wait.
 func (g *FailureGate) Pardon(hosts int, removed func(hostID string) bool) {
 	before := len(g.unhealthy)
 	maps.DeleteFunc(g.unhealthy, func(id string, _ bool) bool { return removed(id) })
@@ -64,7 +65,7 @@ func (g *FailureGate) Pardon(hosts int, removed func(hostID string) bool) {
 	}
 }
 
-// CalmFor returns how long the number of unhealthy hosts has been low enough for the gate to open, or 0 if it is not.
+// CalmFor returns how long enough hosts have been healthy for failover to resume. It returns 0 while too many are unhealthy.
 func (g *FailureGate) CalmFor(now time.Time) time.Duration {
 	if g.calmSince.IsZero() {
 		return 0
@@ -72,7 +73,7 @@ func (g *FailureGate) CalmFor(now time.Time) time.Duration {
 	return now.Sub(g.calmSince)
 }
 
-// Update records whether the gate is shut, and whether the number of unhealthy hosts is low enough for it to open (calm).
+// Update records whether failover is paused, and whether enough hosts are healthy right now for it to resume.
 func (g *FailureGate) Update(shut, calm bool, now time.Time) {
 	if g.Shut = shut; !shut {
 		g.unhealthy = nil

@@ -27,7 +27,7 @@ type Links struct {
 	silent unresponsiveAddrs // addresses that have not answered lately, which get a short dial timeout
 
 	workers, workersBulk *http.Transport // like HTTP and Bulk, for requests to workers
-	// Refuse returns an error for a remote host that must not be used. If it is nil, any member is accepted.
+	// Refuse is an optional check after each TLS handshake. If it returns an error, the connection is closed.
 	Refuse func(tls.ConnectionState) error
 	// Slowdown returns the factor by which a handshake may take longer; see overload.Meter.
 	Slowdown func() int
@@ -63,7 +63,7 @@ func (l *Links) newTransport() *http.Transport {
 	}
 	// A peer that stopped answering must not hold requests until TCP gives up.
 	t.ResponseHeaderTimeout = 45 * time.Second
-	// An idle connection wakes both sides with pings until it is closed.
+	// Close idle connections early, because their keep-alive pings cost CPU time on both hosts.
 	t.IdleConnTimeout = 15 * time.Second
 	// The ping delay is longer than the report interval, so a connection that carries reports needs no pings: the answers
 	// show that it is alive.
@@ -111,7 +111,8 @@ func (l *Links) IDAt(ctx context.Context, addr string) string {
 	return CertID(conn.(*tls.Conn).ConnectionState().PeerCertificates[0])
 }
 
-// Client returns a client of the agent whose mesh port is at addr. It refuses a worker; see To.
+// Client returns an API client for the agent whose mesh port is at addr. Its requests fail if that host is a worker. To
+// reach a worker, use Links.To.
 func (l *Links) Client(addr string) *api.Client {
 	return api.New("https://"+addr, l.HTTP, addr)
 }

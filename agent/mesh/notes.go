@@ -12,32 +12,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Bounds on the notes of one host, since reports are untrusted.
+// Limits on the number and length of one host's warnings, because host reports are untrusted.
 const (
 	maxNotes    = 16
 	maxNoteSize = 300
 )
 
-// Notes holds the reasons why this host cannot work as it should. Each part of the agent sets and clears its own note.
-// The host reports the notes to the leader, which shows them joined as api.Host.Note. Notes is safe for concurrent use
+// Notes holds this host's current warnings, such as a full disk or a wrong clock. Each component of the agent sets and
+// clears its own. The host reports them to the leader, which shows them in the host's status. It is safe for concurrent use
 // and never blocks.
 type Notes struct {
 	log     *slog.Logger
-	changed chan<- struct{} // cap 1: signalled when the notes change
+	changed chan<- struct{} // capacity 1; signalled when a warning is set or cleared
 
 	mu    sync.Mutex
-	notes map[string][]api.Note // keyed by the part of the agent that set the notes, such as "disk"
+	notes map[string][]api.Note // keyed by the component that set the warnings, such as "disk"
 }
 
-// NewNotes returns empty Notes that signal each change on changed.
+// NewNotes returns an empty set of host warnings. The given channel is signalled whenever a warning is set or cleared.
 func NewNotes(log *slog.Logger, changed chan<- struct{}) *Notes {
 	return &Notes{log: log, changed: changed, notes: map[string][]api.Note{}}
 }
 
-// Set replaces the note of one part of the agent, such as "disk". kind is a row of health.Table. The
-// text is one plain sentence without a full stop that names the cause and the remedy; an empty
-// text clears the note. A new text is logged once, so it should hold no number that
-// changes all the time.
+// Set replaces the warning of one component of the agent, such as "disk". An empty text clears it. The kind must be listed
+// in health.Table. The text should give the cause and the remedy in one sentence, with no final period. Avoid numbers that
+// keep changing, because each new text is logged.
 func (n *Notes) Set(kind api.TroubleKind, part, text string) {
 	if text == "" {
 		n.Replace(part)
@@ -46,7 +45,7 @@ func (n *Notes) Set(kind api.TroubleKind, part, text string) {
 	}
 }
 
-// Replace replaces all notes of one part of the agent. It is like Set, but takes any number of notes.
+// Replace is like Set, for a component that has several warnings at once. It replaces all of that component's warnings.
 func (n *Notes) Replace(part string, notes ...api.Note) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -65,7 +64,7 @@ func (n *Notes) Replace(part string, notes ...api.Note) {
 	wakeup.Send(n.changed)
 }
 
-// All returns the notes, ordered by part.
+// All returns this host's warnings, sorted by the name of the component that set them.
 func (n *Notes) All() (out []api.Note) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,10 +74,10 @@ func (n *Notes) All() (out []api.Note) {
 	return out
 }
 
-// List returns the texts of all notes, in the same order as All.
+// List returns the texts of this host's warnings, sorted by the name of the component that set them.
 func (n *Notes) List() []string { return NoteTexts(n.All()) }
 
-// NoteTexts returns the texts of notes.
+// NoteTexts returns the text of each host warning.
 func NoteTexts(notes []api.Note) (texts []string) {
 	for _, n := range notes {
 		texts = append(texts, n.Text)
@@ -86,7 +85,7 @@ func NoteTexts(notes []api.Note) (texts []string) {
 	return texts
 }
 
-// NotesOf returns a note of the given kind for each text.
+// NotesOf returns a host warning of the given kind for each text.
 func NotesOf(kind api.TroubleKind, texts ...string) (notes []api.Note) {
 	for _, text := range texts {
 		notes = append(notes, api.Note{Kind: kind, Text: text})
@@ -94,8 +93,8 @@ func NotesOf(kind api.TroubleKind, texts ...string) (notes []api.Note) {
 	return notes
 }
 
-// ShowNotes returns the fields Notes and Note of an api.Host. It drops duplicates, and limits the number and length of
-// the notes.
+// ShowNotes prepares a host's warnings for display, both as a list and as a single line. It drops duplicates, and limits
+// their number and length.
 func ShowNotes(notes []api.Note) (shown []api.Note, line string) {
 	for _, n := range notes {
 		if r := []rune(n.Text); len(r) > maxNoteSize {
@@ -109,7 +108,7 @@ func ShowNotes(notes []api.Note) (shown []api.Note, line string) {
 	return shown, strings.Join(NoteTexts(shown), "; ")
 }
 
-// JoinNotes makes one line of several notes about one host; each is shown once.
+// JoinNotes joins a host's warnings into one line, without duplicates.
 func JoinNotes(texts []string) string {
 	_, line := ShowNotes(NotesOf("", texts...))
 	return line

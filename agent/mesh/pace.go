@@ -3,15 +3,16 @@ package mesh
 import "time"
 
 const (
-	// heartbeatPerHost times the number of hosts is the report interval, which limits a whole mesh to 100 reports a second.
-	// The interval is capped at slowHeartbeat, because a longer one would delay the recovery from a lost host too much.
+	// The report interval grows by heartbeatPerHost for each host, which limits a whole mesh to 100 reports a second. It is
+	// capped at slowHeartbeat, because a longer one would delay the recovery from a lost host too much.
 	heartbeatPerHost = 10 * time.Millisecond
 	slowHeartbeat    = 30 * time.Second
 	// MaxHeartbeat bounds the time between two reports, whatever a host or a leader asks for.
 	MaxHeartbeat = time.Minute
 
-	// A failed request to the leader is retried after retryFirst. In a larger mesh the pause starts at retryFirstPerHost
-	// times the number of hosts, and doubles up to retryLastPerHost times that number.
+	// These constants set the exponential back-off for failed requests to the leader. Both the first and the longest pause
+	// grow with the number of hosts. For example, a few hosts retry every 300 ms, while 400 hosts back off from 400 ms to 10
+	// s.
 	retryFirst        = 300 * time.Millisecond
 	retryFirstPerHost = time.Millisecond
 	retryLastPerHost  = 25 * time.Millisecond
@@ -25,11 +26,11 @@ type Pace struct {
 	Slowdown func() int // returns the factor by which this host is overloaded, 1 if it is not; see overload.Meter
 }
 
-// Stretch returns d times this host's current slowdown factor.
+// Stretch lengthens an interval or timeout in proportion to how overloaded this host is. Under normal load it returns d.
 func (p Pace) Stretch(d time.Duration) time.Duration { return d * time.Duration(p.Slowdown()) }
 
-// PerHost returns d times the number of hosts and the slowdown factor. Use it for the pause after work whose cost grows
-// with the mesh.
+// PerHost multiplies d by the number of hosts in the mesh, and lengthens the result further if this host is overloaded. Use
+// it for the pause after work whose cost grows with the mesh.
 func (p Pace) PerHost(d time.Duration) time.Duration { return p.Stretch(d * time.Duration(p.Hosts())) }
 
 // Heartbeat returns the time between two reports of a host that has no change to report. It is ReportEvery in a mesh of
@@ -44,8 +45,8 @@ func (p Pace) Retry(failures int) time.Duration {
 	return min(first<<min(max(failures-1, 0), 8), max(first, p.PerHost(retryLastPerHost)), maxRetry)
 }
 
-// Patience returns the extra time, beyond a heartbeat interval, that a report may take before it times out. The leader
-// of a large mesh has bursts of work, and a host that gives up adds a TLS handshake to them.
+// Patience returns the time to add to a report's timeout, which grows with the mesh. The leader of a large mesh is sometimes
+// slow to answer. Hosts that timed out would reconnect, and their TLS handshakes would slow it down further.
 func (p Pace) Patience() time.Duration {
 	return min(time.Duration(p.Hosts())*retryLastPerHost, maxRetry)
 }

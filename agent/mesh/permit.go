@@ -7,11 +7,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Charge grants a permit for a reflex action through two Raft entries: lend takes a token from the action budget, and
-// act commits the action that spends it. If the action is refused, Charge returns the token to the budget.
+// Charge authorizes one automatic action under the mesh's rate limit. It obtains a token through the first callback, and
+// commits the action through the second. If the action is refused, it gives the token back.
 //
-// The leader calls Charge for POST /v1/permit. If the leader runs the first release, the asking host calls Charge
-// itself, over POST /v1/loan and POST /v1/act.
+// Normally the leader runs this function, to serve POST /v1/permit. A leader of the oldest release lacks that route. The
+// requesting host then runs the function itself, with callbacks that call that leader's older routes.
 func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse, error), act func(a api.ActRequest, key string) error) (api.Permit, error) {
 	a := req.Action
 	loan, err := lend(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []topology.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
@@ -23,8 +23,8 @@ func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse,
 	}
 
 	permit := api.Permit{ValidMS: loan.TimeMS, Hosts: loan.Hosts}
-	// An action that the host performs itself needs no Raft entry, unless its rule is being rolled out in stages. Then the
-	// entry fixes whether the action came before or after the end of the rollout.
+	// An action that the host performs itself normally needs no Raft entry. The exception is a rule in a staged rollout,
+	// where the log must show whether the action came before the rollout ended.
 	if a.Op == api.ActNote && a.Stage == 0 {
 		return permit, nil
 	}

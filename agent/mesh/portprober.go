@@ -42,8 +42,8 @@ type PortProber struct {
 	lastRecheck time.Time
 }
 
-// NewPortProber returns a PortProber that signals each new result on changed. It calls missed after
-// each failure at the mesh port of a host.
+// NewPortProber returns a PortProber. It signals the channel whenever its result changes, and calls the callback after each
+// failed probe of a host's mesh port.
 func NewPortProber(m Membership, changed chan<- struct{}, missed func(host string), log *slog.Logger) *PortProber {
 	return &PortProber{
 		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, pace: m.Pace, log: log,
@@ -144,7 +144,8 @@ func (r *PortProber) connect(ctx context.Context, addr string) error {
 	return conn.Close()
 }
 
-// Recheck probes the reachable ports again soon. Call it after a failure to reach another host.
+// Recheck schedules an early probe of the ports that were last found open. Call it when a request to another host fails,
+// because one of them may just have been blocked.
 func (r *PortProber) Recheck() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,22 +9,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// Servers lists the Raft servers as this host knows them, without asking a leader. A server is healthy if gossip sees
-// its host alive. A host outside the Raft configuration counts each server that gossip knows as a voter.
+// Servers lists the Raft servers from local knowledge, without asking a leader. A server is healthy if gossip sees its host
+// alive. If this host is not in the Raft configuration, it takes the list from gossip and assumes that all servers are
+// voters.
 func (r *Router) Servers() []api.Peer {
 	list, _ := r.listServers(r.KnownState)
 	return list
 }
 
-// raftLogStateCache caches the state that results from a Raft server's log up to the index end.
+// raftLogStateCache caches the result of replaying the local Raft log, together with the log's last index at that time.
 type raftLogStateCache struct {
 	node  *consensus.Node
 	end   uint64
 	state *topology.State
 }
 
-// KnownState returns the state of the mesh as this host's Raft server has it, or an empty state if there is no server. A
-// restarted server applies no entry until it hears from a leader, so until then KnownState replays the whole log.
+// KnownState returns the state of the mesh according to this host's Raft server, or an empty state if there is no server. It
+// works without a leader. A restarted server applies no log entries before it hears from one, so in that case KnownState
+// replays the log itself to get a recent state.
 func (r *Router) KnownState() *topology.State {
 	node := r.raft.Node()
 	if node == nil {
@@ -112,9 +114,9 @@ func quorumOf(servers []api.Peer) api.Quorum {
 	return q
 }
 
-// QuorumGone reports whether so many voters are lost that waiting for an election is useless. It is false while a leader
-// answers, and while the gossip of a newly started agent may still find the voters. On a host outside the Raft
-// configuration, it is false while any Raft server is alive.
+// QuorumGone reports whether so many voters are down that waiting for an election is pointless. In doubt it returns false,
+// for example when the agent has just started and gossip may still find the voters. A host outside the Raft configuration
+// concludes that the quorum is gone only when it sees all Raft servers down.
 func (r *Router) QuorumGone() bool {
 	if node := r.raft.Node(); node != nil && InQuorum(node.Status()) {
 		if node.Status().LeaderAddr != "" {

@@ -13,11 +13,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The signing purposes of the handshake messages on a trust.ALPNRaftProved connection.
+// These labels name the three messages of the Raft connection handshake. A message's signature covers its label, so that one
+// kind of message cannot be passed off as another.
 const (
 	raftCall    = "raft call"
 	raftAnswer  = "raft answer"
-	raftVerdict = "raft verdict" // says whether the peer's log has diverged; sent only if its answer had a Tail
+	raftVerdict = "raft verdict" // optional last message: whether the dialled server's log has diverged
 )
 
 // raftHello is the handshake message in which each end of a Raft connection names its server.
@@ -25,8 +26,9 @@ type raftHello struct {
 	Server     string `json:"server"`
 	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.Recoveries
 
-	// A caller that is the only voter sets Alone. A non-voter then answers with the Tail of its log, and the caller
-	// tells it whether that log has diverged.
+	// Alone is set by the dialling server if it is the only voter. Its log might then have been restored from a backup. A
+	// non-voter responds by describing the end of its own log in Tail, so that the voter can check whether the two logs have
+	// diverged.
 	Alone bool            `json:"alone,omitempty"`
 	Tail  *consensus.Tail `json:"tail,omitempty"`
 }
@@ -44,18 +46,18 @@ type raftPeer struct {
 // raftAdmissionView holds what this host needs to know to admit or refuse a Raft connection.
 type raftAdmissionView struct {
 	requiresProof bool             // every Raft server of the mesh must prove that it holds the CA's key
-	levelUnknown  bool             // this host has neither a log nor assignments, so requiresProof is unknown
+	levelUnknown  bool             // this host has no mesh state yet, so it cannot know whether a proof is required
 	status        consensus.Status // status of this host's Raft server
 
-	recoveries uint64 // quorum recoveries in this host's Raft log, or in its assignments if the log is empty
+	recoveries uint64 // how many quorum recoveries ("ganglion recover") this host knows of
 }
 
 // checkPeer returns an error if a peer may not exchange Raft traffic with this host.
 //
-// A peer that opens a connection is a leader or a candidate, so it has the log and must prove that it holds the CA key
-// stored there. That proof needs no Raft configuration, so it works even if this server's log is empty or old. A peer that
-// this host dials may have no log yet; it is identified by the host ID within its server ID. A server ID from an earlier
-// release contains no host ID, but such a server has the CA key.
+// The check depends on who opened the connection. A peer that dials in is a leader or a candidate, so it has the Raft state
+// and must prove that it holds the CA key stored there. This works even if the local log is empty or old. A peer that this
+// host dials may be new and lack that key. It is enough that its certificate matches the host ID in its server ID. Only if
+// its server ID is of the old kind, without a host ID, must it prove the key too.
 func (v raftAdmissionView) checkPeer(p raftPeer) error {
 	host := consensus.HostOf(p.server)
 	switch {
@@ -155,8 +157,8 @@ func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p ra
 
 var errDiverged = errors.New("the log of the only voter was put back from a backup, and the non-voter has other entries")
 
-// handshakeOutboundRaft runs the handshake of a Raft connection that this host has opened. It proves this host's server,
-// and checks that the peer is the intended server.
+// handshakeOutboundRaft runs the handshake of a Raft connection that this host has opened. It authenticates this host as a
+// Raft server by signing with the CA key, and checks that the peer is the intended server.
 func (r *Roster) handshakeOutboundRaft(conn *tls.Conn, server string) (p raftPeer, err error) {
 	cs := conn.ConnectionState()
 	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), server: server}

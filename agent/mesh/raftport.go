@@ -107,8 +107,8 @@ func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 	}
 }
 
-// handshake calls opening, which exchanges the handshake messages, under a deadline. It registers the connection on success,
-// and closes it otherwise.
+// handshake runs the given handshake function with a timeout. It registers the connection on success, and closes it
+// otherwise.
 func (d *RaftPort) handshake(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
 	c := &raftConn{Conn: conn, port: d}
 	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(d.links.Slowdown())))

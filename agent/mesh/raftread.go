@@ -62,10 +62,11 @@ func FreshVoter(st consensus.Status) bool {
 	return InQuorum(st) && (st.Leader || st.LeaderAddr != "" && st.LastContact < maxVoterStaleness)
 }
 
-// Mark identifies a version of a host's assignments. Indexes rise within an era; a later era may begin at any index.
+// Mark identifies a version of a host's assignments. Era rises when the mesh is restored from a backup, which can set the
+// Raft index back. Versions are therefore compared by Era first, and then by Index.
 type Mark struct{ Era, Index uint64 }
 
-// ParseMark reads a Mark from the query of a request.
+// ParseMark reads a version of a host's assignments from the query parameters "era" and "index".
 func ParseMark(q url.Values) (Mark, error) {
 	var m Mark
 	for name, n := range map[string]*uint64{"era": &m.Era, "index": &m.Index} {
@@ -89,9 +90,9 @@ func ParseWait(q url.Values) time.Duration {
 	return min(max(time.Duration(seconds)*time.Second, AssignmentsWait), AssignmentsWait/ReportEvery*MaxHeartbeat)
 }
 
-// WhenElected calls gone once this host's Raft server learns of a new leader, so that requests
-// to the old one need not wait for a dead connection. Without a Raft server it never calls
-// gone. stop ends the watch, and may be called more than once.
+// WhenElected runs the callback as soon as this host's Raft server learns of a new leader. Use it to abort requests to the
+// old leader, whose connection may be dead. The callback runs at most once, and never if this host has no Raft server. The
+// returned function ends the watch, and may be called more than once.
 func (s *RaftSlot) WhenElected(gone func()) (stop func()) {
 	node := s.Node()
 	if node == nil {

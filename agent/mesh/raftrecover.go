@@ -31,8 +31,8 @@ func (s *RaftSlot) Recover(ctx context.Context, state *topology.State, term uint
 	}})
 }
 
-// Superseded reports whether this host's Raft log is obsolete because the quorum was recovered without it. recoveries is the
-// number of quorum recoveries that the mesh has had.
+// Superseded reports whether this host's Raft log is obsolete because the quorum was recovered without it. The argument is
+// the number of quorum recoveries that the mesh has had.
 func (s *RaftSlot) Superseded(recoveries uint64) bool {
 	n := s.Node()
 	if n == nil || recoveries == 0 {
@@ -42,8 +42,8 @@ func (s *RaftSlot) Superseded(recoveries uint64) bool {
 	return end > 0 && topology.Recoveries(end) < recoveries
 }
 
-// GiveWay stops this host's Raft server and wipes its log if Superseded reports true, even if the server leads.
-// recoveries must come from a message that the mesh's CA has signed.
+// GiveWay stops this host's Raft server and wipes its log if the quorum was recovered without it, even if the server is a
+// leader. The argument is the mesh's number of quorum recoveries. Take it only from a message signed by the mesh's CA.
 func (s *RaftSlot) GiveWay(ctx context.Context, recoveries uint64) error {
 	n := s.Node()
 	if !s.Superseded(recoveries) {
@@ -62,8 +62,8 @@ func (s *RaftSlot) discardServer(ctx context.Context, n *consensus.Node, why str
 	return s.stopServer(ctx, raftStopRequest{node: n, then: func() error { return consensus.Wipe(s.dir) }})
 }
 
-// saveSupersededLogState writes the state of a log that is about to be replaced, as ganglion snapshot save
-// does without keys.
+// saveSupersededLogState saves the state in a Raft log to a snapshot file, before that log is replaced. The file has the
+// format of "ganglion snapshot save", and contains no keys.
 func (s *RaftSlot) saveSupersededLogState(n *consensus.Node) error {
 	state, err := n.Logged()
 	var file bytes.Buffer

@@ -107,8 +107,8 @@ func (s *RaftSlot) Found() (*consensus.Node, error) {
 	return s.openServer((*consensus.Node).Bootstrap)
 }
 
-// Open creates this host's Raft server if it has none, for Run to run. If the server has failed and waits for Run to
-// reopen it, Open returns an error, so that the leader asks another host.
+// Open creates this host's Raft server if it has none. The Run loop then starts it. While a failed server is waiting to be
+// reopened, Open returns an error, so that the leader picks another host.
 func (s *RaftSlot) Open() error {
 	if err := s.failure(); err != nil {
 		return fmt.Errorf("open raft: the server is closed and opens again by itself: %w", err)
@@ -145,7 +145,7 @@ func (s *RaftSlot) config() consensus.Config {
 	}
 }
 
-// Readdress gives the server, if there is one, this host's new address.
+// Readdress passes this host's new advertised address to its Raft server, if it has one.
 func (s *RaftSlot) Readdress() {
 	s.mu.Lock() // wait for a server that is being opened, because it has read the old address
 	defer s.mu.Unlock()
@@ -154,8 +154,8 @@ func (s *RaftSlot) Readdress() {
 	}
 }
 
-// Reopen opens the server if its log exists. If that fails, Run retries: a host can run its
-// copies without a Raft server.
+// Reopen brings this host's Raft server back after an agent restart or a failure, if there is a Raft log on disk. An error
+// is not fatal, because a host can run its copies without a Raft server. Run retries later.
 func (s *RaftSlot) Reopen() {
 	exists, err := consensus.Exists(s.dir)
 	if exists {
@@ -171,7 +171,7 @@ func (s *RaftSlot) failure() error {
 	return s.closeErr
 }
 
-// setFailure records the error that closed the server, and shows it as a host note. nil clears both.
+// setFailure records the error that closed the Raft server, and shows it as a warning on this host. A nil error clears both.
 func (s *RaftSlot) setFailure(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,7 +194,9 @@ func (s *RaftSlot) Run(ctx context.Context) error {
 			reopenTimer = time.After(wait)
 		}
 		finish := s.stopRequests
-		if len(s.toRun) > 0 { // run the pending server first, because a stop request may be meant for it
+		// A server has been opened but not started yet. Leave stop requests to runServer, because they may be meant for that
+		// server and would be rejected here.
+		if len(s.toRun) > 0 {
 			finish = nil
 		}
 
@@ -280,9 +282,8 @@ func (s *RaftSlot) stopServer(ctx context.Context, e raftStopRequest) error {
 	}
 }
 
-// End stops this host's Raft server, if it has one, and wipes its log, on the order of the leader of term. It refuses
-// while the server is in a quorum. It also refuses a term older than the server's, because that leader's knowledge may
-// be out of date.
+// End stops this host's Raft server, if it has one, and wipes its log. The leader requests this, and passes its Raft term.
+// The request is refused if the server is still in the quorum, or if that term is stale.
 func (s *RaftSlot) End(ctx context.Context, term uint64) error {
 	n := s.Node()
 	if n == nil {

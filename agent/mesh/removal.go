@@ -6,16 +6,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// The facts that the removal of a host can verify.
+// These constants name the cleanup steps that are verified when a host is removed from the mesh.
 const (
 	ProvedCopies   = "copies"   // no copy runs on the removed host any more
-	ProvedFiles    = "files"    // the files of the host's copies are removed
+	ProvedFiles    = "files"    // verified that the host has deleted the files of its copies
 	ProvedPeer     = "peer"     // the host is no longer in the Raft quorum
-	ProvedIdentity = "identity" // the host's certificate is refused
+	ProvedIdentity = "identity" // verified that the mesh no longer accepts the host's certificate
 )
 
-// Proofs returns the things that were confirmed as gone when a host was removed, such as its copies and its files, and
-// those that could not be checked.
+// Proofs splits the cleanup steps of a host's removal into those that were verified and those that could not be. Examples of
+// steps are stopping its copies and deleting their files.
 func Proofs(r topology.Revocation) (proved, unproved []string) {
 	proved, unproved = []string{}, []string{}
 	for _, p := range []string{ProvedCopies, ProvedFiles, ProvedPeer, ProvedIdentity} {

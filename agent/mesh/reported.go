@@ -17,7 +17,8 @@ type Reported struct {
 	Age time.Duration
 }
 
-// NewReported wraps a report with its age. silence is the same age, scaled by the function Silence.
+// NewReported wraps a host's report with its age. The normalized age is corrected for the host's report interval, and
+// decides whether the report is still current.
 func NewReported(r api.Report, age, silence time.Duration) Reported {
 	return Reported{report: r, known: true, silence: silence, Age: age}
 }

@@ -28,8 +28,8 @@ func NewRoster(self *Self, pool *gossip.Pool, raft *RaftSlot, assignments Assign
 	return &Roster{self: self, pool: pool, raft: raft, assignments: assignments, log: log}
 }
 
-// Stranger returns why the peer of a connection, which has a certificate of this mesh, is not one of its hosts. It
-// returns "" for a member or an operator, and if this host cannot know.
+// Stranger returns the reason to reject a peer that has a valid certificate but is no longer a host of this mesh. It returns
+// "" for current hosts and for operators. If this host lacks the information to decide, it also returns "".
 func (r *Roster) Stranger(cs tls.ConnectionState) string {
 	peer, err := trust.PeerOf(cs)
 	if err != nil {
@@ -58,9 +58,9 @@ func (r *Roster) RevokedPeer(cs tls.ConnectionState) error {
 	return nil
 }
 
-// NotEnrolled returns why the named host is not on the roster, or "". It also compares id, unless that is empty. Only a
-// Raft server in contact with the leader decides: one that is catching up must not refuse the hosts that it catches up
-// from.
+// NotEnrolled returns why the named host is not a member of the mesh, or "". A non-empty id must match as well. The check is
+// skipped unless this host has a Raft server in contact with the leader. With a stale host list, it might reject the very
+// hosts that could bring it up to date.
 func (r *Roster) NotEnrolled(name, id string) string {
 	node := r.raft.Node()
 	if node == nil || !FreshVoter(node.Status()) {
@@ -69,8 +69,8 @@ func (r *Roster) NotEnrolled(name, id string) string {
 	return whyNotEnrolled(node.State(), r.self.Name, name, id)
 }
 
-// whyNotEnrolled returns why state does not list the host with the given name and id, or "". self is this host's name. An empty
-// host list is accepted for self, because it occurs only during the several commits with which self founds the mesh.
+// whyNotEnrolled returns why the state does not list a host with the given name and ID, or "" if it does. The local host is
+// also accepted while the list is empty, which happens only while that host is creating the mesh.
 func whyNotEnrolled(state *topology.State, self, name, id string) string {
 	h, ok := state.Host(name)
 	switch {
@@ -91,8 +91,8 @@ func (r *Roster) AuthorizeHost(cs tls.ConnectionState) (string, bool) {
 	return peer.Host, err == nil && peer.Role == trust.RoleAgent && r.Stranger(cs) == ""
 }
 
-// PeerAt returns the Raft server of a host that calls from the address from. Both the gossiped server id and that
-// address must match the Raft configuration: a host can gossip any id, but cannot call from another server's address.
+// PeerAt returns the Raft server that belongs to a calling host. Both the server ID that the host gossips and the call's
+// source IP must match the Raft configuration. A host could gossip any ID, but it cannot call from another server's address.
 func (r *Roster) PeerAt(host, from string) (consensus.Peer, bool) {
 	node := r.raft.Node()
 	ip, _, err := net.SplitHostPort(from)

@@ -51,8 +51,8 @@ func (r *Router) Announced() (addr string, term uint64) {
 	return addr, term
 }
 
-// Client returns the client for reports and blocking reads at addr, and how long such a read may wait. If addr is the
-// announced leader, the client uses the dedicated connection to it.
+// Client returns the API client for sending host reports and long polls to addr, and the timeout to use for a long poll. If
+// gossip says that addr is the leader, the client uses the dedicated connection to the leader.
 func (r *Router) Client(addr string) (c *api.Client, wait time.Duration) {
 	if leader, _ := r.Announced(); addr != leader {
 		return r.links.Client(addr), AssignmentsWait
@@ -72,16 +72,16 @@ func (r *Router) Read(ctx context.Context, path string, q url.Values, out any) e
 	})
 }
 
-// Leads records that addr has answered a report as the leader. It closes the dedicated leader connection if that goes to
-// another host, which ends the blocking reads there.
+// Leads records that the host at addr is the leader, because it has just accepted a report. A dedicated connection to any
+// earlier leader is closed, which aborts the long polls on it.
 func (r *Router) Leads(addr string) {
 	r.Hint.Set(addr)
 	r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr != addr })
 }
 
-// Missed records that addr has not answered a report as the leader, and closes the dedicated leader connection to it.
-// The connection stays if it was made after the report was sent, or if this host is overloaded and gossip still names
-// addr as the leader.
+// Missed records that a report sent to addr failed, or that the host there is not the leader. It closes the dedicated
+// connection to that address, unless the connection is probably fine. That is assumed if it is newer than the report, or if
+// this host is overloaded while gossip still names addr as the leader.
 func (r *Router) Missed(addr string, sent time.Time) {
 	r.Hint.Wrong(addr)
 	if leader, _ := r.Announced(); leader != addr || r.pace.Slowdown() == 1 {
@@ -95,8 +95,8 @@ func (r *Router) Close() {
 	r.links.Close()
 }
 
-// LeaderAddrs returns the leader's address if this host's Raft server knows it, else the
-// guesses of the leader hint.
+// LeaderAddrs returns the leader's address if this host's Raft server knows it, and nil during an election. A host outside
+// the quorum gets the addresses of possible leaders, the most likely first.
 func (r *Router) LeaderAddrs() []string {
 	if node := r.raft.Node(); node != nil {
 		st := node.Status()
@@ -123,8 +123,8 @@ func (r *Router) VoterAddrs() []string {
 	return out
 }
 
-// InTurn calls ask for each of VoterAddrs until ask reports settled or ctx ends, and returns
-// the last error. Each call has its own timeout, so that a hung host leaves time for another.
+// InTurn sends a request to one voter after another, until the callback reports that it is done or ctx ends. It returns the
+// last error. Each attempt has its own timeout, so that a hung voter leaves time for the next.
 //
 // An overloaded host asks only the announced leader: its own slowness is the likelier cause of a timeout, and each other
 // voter would cost a TLS handshake.

@@ -60,7 +60,8 @@ func (s *Self) SetIP(ip string) {
 	}
 }
 
-// Moved returns a channel that the next SetIP closes. Call it before IP.
+// Moved returns a channel that is closed when the advertised IP address next changes. To miss no change, get the channel
+// before reading the address.
 func (s *Self) Moved() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

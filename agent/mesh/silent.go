@@ -13,8 +13,8 @@ const (
 	maxSilent         = 1024
 )
 
-// unresponsiveAddrs remembers the addresses that do not answer, so that an unreachable host delays only the first caller for
-// long. It is safe for concurrent use.
+// unresponsiveAddrs remembers the addresses to which a dial has recently timed out. Later dials to them use a short timeout,
+// so that they fail fast. It is safe for concurrent use.
 type unresponsiveAddrs struct {
 	mu     sync.Mutex
 	silent map[string]time.Time // when each address was found unresponsive
@@ -42,8 +42,8 @@ func (p *unresponsiveAddrs) isUnresponsive(addr string, now time.Time) bool {
 	return ok && now.Sub(since) < silentFor
 }
 
-// record notes whether an address has answered. Further failures do not extend its time as silent, because on a slow
-// link every attempt with the short timeout would fail.
+// record marks an address as unresponsive, or clears the mark if it has answered. Repeated failures do not prolong the mark.
+// A marked address gets a shorter dial timeout, so a host on a slow link could otherwise stay marked for ever.
 func (p *unresponsiveAddrs) record(addr string, answered bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

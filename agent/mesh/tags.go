@@ -23,14 +23,15 @@ const (
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
 	TagLevel      = "level" // the feature level that the agent supports; see topology.Level
 	TagVersion    = "v"     // the agent's version, for display only; agents of earlier releases omit it
-	TagSecretKeys = "sk"    // digest of the secret-encryption keys that this host has, among those the Raft log names
+	TagSecretKeys = "sk"    // digest that shows which of the mesh's keys for encrypting secrets this host holds
 	TagNotified   = "ntf"   // set while the host has notified a webhook of a lost leader, but not yet of its return
 	TagWorker     = "wk"    // present if the host is a worker; see IsWorker
 	TagCordon     = "cor"   // a topology.Cordon, while the host is out of service
 	TagTried      = "try"   // set if its NATS ports may be probed with an empty connection; older agents log that as an error
 )
 
-// BitLowSpace is the bit in a host's vitals which says that the disk of its Raft server is nearly full.
+// BitLowSpace is a flag in the health data that a host gossips. It means that the disk with the host's Raft log is nearly
+// full.
 const BitLowSpace = 1
 
 // ByName indexes members by name.
@@ -50,7 +51,7 @@ type Tags struct {
 	dirty chan struct{}
 }
 
-// NewTags returns Tags that begin with tags.
+// NewTags returns a Tags with the given initial values.
 func NewTags(tags map[string]string) *Tags {
 	return &Tags{tags: tags, dirty: make(chan struct{}, 1)}
 }

@@ -9,18 +9,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// sealVoter is the signing purpose of a leader's order to start or stop a Raft server. Stopping a server wipes its log,
-// and a host may not know the leader, so the signature proves that a voter sent the order.
+// sealVoter is the label included in the signature of a request to start or stop a Raft server. Stopping a server wipes its
+// log, so the receiver must be sure of the sender, even if it does not know who leads. The request is therefore signed with
+// the CA key, which only Raft servers hold.
 const sealVoter = "voter"
 
-// SealOrder signs req, an order to start or stop a Raft server, for one host with the key of the mesh's CA.
+// SealOrder signs a request to start or stop a Raft server, using the mesh's CA key. The signature is valid only for the
+// named host.
 func SealOrder(state *topology.State, host string, req api.VoterRequest) (api.VoterRequest, error) {
 	var err error
 	req.Seal, err = AuthorityIn(state).Seal(sealVoter, voterOrderText(host, req))
 	return req, err
 }
 
-// CheckOrder refuses an order to start or stop a Raft server, unless a voter has signed it for this host and server.
+// CheckOrder rejects a request to start or stop a Raft server, unless a voter has signed it for this host and server.
 func CheckOrder(id *trust.Identity, server string, req api.VoterRequest) error {
 	host := id.Peer().Host
 	if err := id.CheckSealed(sealVoter, voterOrderText(host, req), req.Seal); err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// IsWorker reports whether a member gossips that it is a worker. Once the member has answered through Links.To, the
-// result is verified, because its certificate must agree with the tag.
+// IsWorker reports whether a member claims in its gossip tags to be a worker. A false claim is caught on connecting: a
+// client from Links.To checks it against the role in the member's certificate.
 func IsWorker(m gossip.Member) bool { return m.Tags[TagWorker] != "" }
 
 // Worker reports whether this host is a worker.
@@ -33,8 +33,8 @@ func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, hears []s
 	return peer.Host, SensedEvents(r.assignments.Current()), true
 }
 
-// SensedEvents returns the event patterns that the senses (the inputs of reflex conditions) subscribe to. The result is the
-// same on every host.
+// SensedEvents returns the event patterns that the mesh's declared sensors subscribe to. The result is the same on every
+// host.
 func SensedEvents(held topology.HostAssignments) (patterns []string) {
 	for _, s := range held.Senses {
 		patterns = append(patterns, s.Events...)
@@ -64,8 +64,9 @@ func (l *Links) BulkTo(m gossip.Member) http.RoundTripper {
 	return l.Bulk
 }
 
-// workerRoundTripper sends requests to one worker. It encodes the worker's name, address and id as the host of the URL,
-// so that the transport shares no connection with another worker that claims the address.
+// workerRoundTripper sends requests to one worker. http.Transport pools connections by URL host, so this type replaces that
+// part of the URL with the worker's encoded name, address and ID. A connection to one worker is thus never reused for
+// another that advertises the same address.
 type workerRoundTripper struct {
 	transport *http.Transport
 	member    gossip.Member

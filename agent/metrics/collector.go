@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// family identifies a metric in the table families.
+// family identifies a Prometheus metric family. It is an index into the families array below.
 type family int
 
 const (

@@ -76,7 +76,8 @@ func newHistogram(name, help string, lowest float64) prometheus.Histogram {
 // Committed records the duration of one Raft commit.
 func (e *Exporter) Committed(took time.Duration) { e.commits.Observe(took.Seconds()) }
 
-// ReflexEvent counts an event of a reflex. It ignores other events.
+// ReflexEvent updates the metrics on self-healing rules when a rule has fired, been suppressed or matched in observe mode.
+// It ignores all other events.
 func (e *Exporter) ReflexEvent(d events.Draft) {
 	switch data := d.Data.(type) {
 	case events.ReflexFired:

@@ -21,8 +21,8 @@ type Agent struct {
 	HTTP netip.AddrPort // the address to which its HTTP port is bound
 }
 
-// Targets returns the Prometheus target list of a mesh, as the host named self knows it: the agents, and each port with a
-// scrape path of the ready copies in table. The result is never nil.
+// Targets builds the Prometheus service discovery list for a mesh. The list has the agents, and every port of a ready copy
+// for which the app declares a metrics path. It is never nil.
 func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetGroup {
 	list := []api.TargetGroup{}
 	private := "" // this host's name if it serves the list on loopback, which means Prometheus is local
@@ -58,9 +58,9 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 	return list
 }
 
-// copyAddr returns the address at which Prometheus scrapes a port of a ready copy. That is normally the address of the copy
-// or of its host. private names the host on which Prometheus runs, if known. A port that listens only on loopback is scraped
-// there if the copy uses that host's network; otherwise the target shows as down.
+// copyAddr returns the address at which Prometheus scrapes a port of a ready copy. That is the copy's own IP address, or
+// else its host's. The loopback address is used only if the port listens nowhere else and the copy shares the network of the
+// host that runs Prometheus. prometheusHost is "" if that host is unknown.
 func copyAddr(c names.Copy, port, private string) (netip.AddrPort, bool) {
 	number, ok := c.Ports[port] // a copy of an earlier version may lack the port
 	addr := cmp.Or(c.Own, c.Addr)

@@ -12,9 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// auditInterval returns the wait before the next audit (checksum comparison) of a mirror. every is the mirror's update
-// interval, and worked is how long the last audit took. The wait is at least 2000 times as long as the audit, but never more
-// than a week.
+// auditInterval returns the wait before a mirror's checksums are next verified. That is normally 30 update intervals, capped
+// at a day. A slow audit stretches the wait to 2000 times its duration, up to a week.
 func auditInterval(every, worked time.Duration) time.Duration {
 	const day = 24 * time.Hour
 	return min(max(min(30*every, day), 2000*worked), 7*day)
@@ -31,7 +30,8 @@ func (h *holder) runAudits(ctx context.Context) {
 		if damage, ok := errors.AsType[*transfer.DamageError](err); ok {
 			h.k.cfg.Logger.Warn("a mirror is damaged, and the next round repairs it; check the disk", "copy", h.key.copy.String(), "why", damage.Error())
 			wakeup.Send(h.wakeRounds)
-			at = transfer.AuditCursor{} // start the audit over, because the repairing update reads all files
+			// The mirror update triggered above rereads all files, so the next audit can start from the beginning.
+			at = transfer.AuditCursor{}
 		} else if err != nil {
 			h.k.cfg.Logger.Debug("audit a mirror", "copy", h.key.copy.String(), "error", err)
 			if delay = auditInterval(every, 0); errors.Is(err, transfer.ErrBusy) {

@@ -15,17 +15,18 @@ const (
 	retryLater = time.Minute
 )
 
-// backoff computes the waits between the rounds (updates) of a mirror.
+// backoff computes the waits between the updates of a mirror.
 type backoff struct {
-	cheap, costly time.Duration // last retry delays, 0 after a success; costly is for failures that load the source host
+	// The last retry delay is kept separately for two kinds of failure. Cheap ones cost nothing, such as a refused
+	// connection. Costly ones waste work on the source host. A success resets both.
+	cheap, costly time.Duration
 }
 
-// nextWait returns the wait after a round (one update of the mirror) that lasted took and ended with err. Rounds normally
-// begin once per interval (every), but run at most half of the time. After failures that put load on the source host, the
-// wait doubles up to that normal wait.
+// nextWait returns how long to wait after a mirror update, given its result and duration. Updates normally begin once per
+// interval, but are spaced so that they run at most half of the time. Failures are retried with exponential back-off.
 //
-// first is set if the mirror has never been complete. The first attempt then transfers all the data, so its duration does
-// not lengthen the wait: it says nothing about the next round, and the copy has no mirror until a round succeeds.
+// The initial sync transfers all data and may take very long. Its duration does not lengthen the wait, because later updates
+// are incremental and the data is unprotected until one succeeds.
 func (b *backoff) nextWait(err error, first bool, took, every time.Duration) time.Duration {
 	if first = first && b.costly == 0; first {
 		took = min(took, every/2)
@@ -36,7 +37,7 @@ func (b *backoff) nextWait(err error, first bool, took, every time.Duration) tim
 	case err == nil:
 		*b = backoff{}
 		return usual
-	case errors.As(err, new(*transfer.EmptiedError)): // cheap to retry, because the source host has read no data
+	case errors.As(err, new(*transfer.EmptiedError)): // the source volume was found empty before any transfer, so a retry costs little
 		return min(usual, retryLater)
 	case first && errors.As(err, new(*transfer.PauseError)):
 		b.costly = retrySoon

@@ -34,7 +34,8 @@ const (
 	// The wait after a failed backup grows from backupRetry to maxBackupRetry.
 	backupRetry    = 15 * time.Second
 	maxBackupRetry = 15 * time.Minute
-	// lockGrace is how long a locked repository is not reported as a failure, because the leader locks it to prune.
+	// lockGrace is how long a scheduled backup quietly retries while the restic repository is locked. Such a lock is normal
+	// while the leader prunes old backups.
 	lockGrace = 30 * time.Minute
 	// The scheduled backups of a set of apps are staggered: each is delayed by rankDelay for every app that comes before it
 	// in the set, up to maxRankDelay.
@@ -93,13 +94,15 @@ func (r backupRecord) toReport() topology.BackupObs {
 
 // backupSource supplies the data for the backups of a copy, either from its mirror or directly on the host that runs it.
 type backupSource interface {
-	// backupOrder returns the current order. Its target is empty while this host should make no backups.
+	// backupOrder returns the backup settings that the leader has assigned for this copy. Their target is empty while this
+	// host should make no backups.
 	backupOrder() topology.BackupOrder
 	setBackup(change func(*topology.BackupObs))
 	// awaitData reports whether the data is ready for a backup. If not, it waits for a change before it returns.
 	awaitData(ctx context.Context, requested bool) bool
-	// save makes a backup, and returns its record without Repository, Began and Served. It may return both a record and an
-	// error. It may call yield to let the next backup to the same target begin early.
+	// save makes a backup and returns a record of the snapshot. The caller fills in the repository and the scheduling
+	// fields. If the backup succeeded with a problem, save returns both a record and an error. Backups to one target run one
+	// at a time; save may call yield to let the next one begin early.
 	save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error)
 }
 
@@ -121,7 +124,7 @@ func (b backupSeries) loadLastBackupRecord() (last backupRecord) {
 	return last
 }
 
-// run makes backups until ctx ends, while the order asks for them.
+// run makes the copy's scheduled and requested backups until ctx ends. It idles while no backup target is assigned.
 func (b backupSeries) run(ctx context.Context, last backupRecord) {
 	var failed backupFailure
 	for served := last.Served; ctx.Err() == nil; {
@@ -166,7 +169,8 @@ func clearLastSnapshot(obs *topology.BackupObs) { obs.Snapshot, obs.Taken = "", 
 
 // backupFailure tracks consecutive failed backups. The zero value means that the last backup did not fail.
 type backupFailure struct {
-	attempt string // identifies the target, request and method; a different attempt is tried at once
+	// attempt is a fingerprint of the failed backup's target, request and method. If it changes, the back-off is skipped.
+	attempt string
 	since   time.Time
 	retryAt time.Time
 }
@@ -188,7 +192,7 @@ func (f *backupFailure) record(attempt string, err error, requested bool) (why s
 	return err.Error()
 }
 
-// attemptBackup tries one backup, and updates the record if there is a new one.
+// attemptBackup tries one backup. If that creates a snapshot, it stores the snapshot's record in *last and on disk.
 func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder, target topology.TargetOrder, last *backupRecord) error {
 	if target.Spec.Name == "" {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Backup.To)
@@ -245,7 +249,8 @@ func (h *holder) setBackup(change func(*topology.BackupObs)) {
 	h.updateStatus(func(obs *topology.MirrorObs) { change(&obs.Backup) })
 }
 
-// awaitData lets a backup begin once the mirror has had its first round, or at once if a user has requested the backup.
+// awaitData lets a backup begin once the mirror has finished its initial sync, or at once if a user has requested the
+// backup.
 func (h *holder) awaitData(ctx context.Context, requested bool) bool {
 	if requested || h.report().Taken != 0 {
 		return true
@@ -254,8 +259,9 @@ func (h *holder) awaitData(ctx context.Context, requested bool) bool {
 	return false
 }
 
-// save updates the mirror and backs it up. If the update fails, save still backs up the mirror's older content, because the
-// source host may be lost, unless the last backup already has that content.
+// save updates the mirror and then backs it up. A failed update does not stop the backup: the source host may be lost,
+// leaving the mirror as the only data. In that case save also returns an error, and it skips content that is already backed
+// up.
 func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
 	var old error
 	if err := h.runRound(ctx); err != nil {
@@ -314,7 +320,9 @@ func volumePaths(tree string, volumes []string) ([]string, error) {
 	if len(paths) == 0 {
 		return nil, errors.New("the copy has no volume yet")
 	}
-	for _, dir := range paths { // include each volume's SourceRecord, or a restore would bring back deleted seed files
+	// A volume may have been prefilled with initial files. Back up the marker that records this, or a restored copy would
+	// get those files again even if the app had deleted them.
+	for _, dir := range paths {
 		if info, err := os.Lstat(filepath.Join(tree, dir+workload.SourceRecord)); err == nil && info.Mode().IsRegular() {
 			paths = append(paths, dir+workload.SourceRecord)
 		}
@@ -333,8 +341,8 @@ func isRealDir(tree, dir string) bool {
 	return true
 }
 
-// Restore restores the backup that a transfer names into the empty directory dir, and checks that it fits the volumes of the
-// transfer's app.
+// Restore downloads the requested backup into the empty directory dir. It fails if the volumes in the backup do not match
+// those that the app declares.
 func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir string, progress func(done, total int64)) error {
 	s, _ := k.currentAssignments()
 	target, ok := s.Target(o.Source.Target)
@@ -360,7 +368,9 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return os.Chown(dir, o.Source.UID, o.Source.GID) // the driver later hands all files of this owner over to the copy's user
+	// Record the files' original owner on the directory. When the copy starts, the driver changes all files with that owner
+	// to the copy's user.
+	return os.Chown(dir, o.Source.UID, o.Source.GID)
 }
 
 // stageDump prepares a restored dump for the copy's next start. It fails if less space is free than the dump takes, because
@@ -380,8 +390,8 @@ func stageDump(dir string, o topology.TransferOrder) error {
 // have exactly one volume, it renames that directory to match.
 func MatchVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, false) }
 
-// MatchBackupVolumes is like MatchVolumes, for data restored from a backup. It treats a directory named state as a volume,
-// because a backup includes that directory only if it was one.
+// MatchBackupVolumes is like MatchVolumes, for data restored from a backup. The difference concerns the "state" directory,
+// which every copy has but which need not be a volume. A backup contains only volumes, so here it always counts as one.
 func MatchBackupVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, true) }
 
 func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
@@ -395,7 +405,8 @@ func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
 		have = have[1:]
 	}
 
-	// If one volume would begin empty while other restored files belong to no volume, a volume has probably been renamed.
+	// Detect a renamed volume: the app declares a volume that the data lacks, while the data has files in a directory that
+	// the app does not declare.
 	unseen := slices.DeleteFunc(slices.Clone(have), func(dir string) bool { return slices.Contains(wanted, dir) })
 	lacking := slices.ContainsFunc(wanted, func(dir string) bool { return !isRealDir(tree, dir) })
 	renamed := lacking && slices.ContainsFunc(unseen, func(dir string) bool {
@@ -415,7 +426,7 @@ func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
 	defer root.Close()
 	_ = root.Remove(wanted[0]) // an empty state directory may be in the way of the rename
 	err = errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(have[0], wanted[0]))
-	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // most volumes have no source record to rename
+	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // move the marker of a prefilled volume too; it usually does not exist
 	return err
 }
 

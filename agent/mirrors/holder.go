@@ -25,7 +25,8 @@ const (
 	failureGrace = 30 * time.Second
 )
 
-// holder maintains one mirror on this host: it runs the mirror's rounds (updates), audits and backups.
+// holder maintains one mirror on this host. It updates the mirror from the source host, verifies its checksums and backs it
+// up.
 type holder struct {
 	k   *Keeper
 	key mirrorKey
@@ -37,14 +38,14 @@ type holder struct {
 	wakeBackups chan struct{} // cap 1: wakes the backupSeries
 
 	mu             sync.Mutex
-	users          sync.WaitGroup // counts the goroutines that use the mirror; none is added once ended is set
+	users          sync.WaitGroup // goroutines that use the mirror; none may be added after close has begun
 	ended          bool
 	mirror         *transfer.Mirror // nil until it is open
 	order          topology.MirrorOrder
 	obs            topology.MirrorObs
-	requestedSince int64     // identifies the leader's last request for an update, by its topology.CopyRest.Since
+	requestedSince int64     // ID of the leader's latest request for an immediate update
 	failingSince   time.Time // when the mirror's updates began to fail; zero if the last one succeeded
-	compareAll     bool      // the next round reads all files on both hosts
+	compareAll     bool      // the next update reads all files on both hosts
 	longPauseCount int       // pauses in a row that have needed more than half of max_pause
 
 	endBackup context.CancelCauseFunc // cancels the most recent restic run
@@ -56,7 +57,8 @@ func startHolder(ctx context.Context, k *Keeper, o topology.MirrorOrder) *holder
 		k: k, key: keyOf(o), order: o, stop: stop, stopped: ctx.Done(), obs: topology.MirrorObs{Copy: o.Copy, ID: o.Holder.ID},
 		roundLock: make(chan struct{}, 1), wakeRounds: make(chan struct{}, 1), wakeBackups: make(chan struct{}, 1), endBackup: func(error) {},
 	}
-	if _, done, err := h.acquireMirror(); err == nil { // opened now so that the first report has the stored state; a round reports any error
+	// Open the mirror now, so that the first report shows its stored state. An error here will surface in the first update.
+	if _, done, err := h.acquireMirror(); err == nil {
 		done()
 	}
 	last := h.backupSeries().loadLastBackupRecord()
@@ -99,7 +101,7 @@ func (h *holder) close() {
 	}
 }
 
-// contextUntilStopped returns a context that is also cancelled when the holder stops.
+// contextUntilStopped returns a context that is also cancelled when this host stops maintaining the mirror.
 func (h *holder) contextUntilStopped(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
@@ -184,9 +186,9 @@ func (h *holder) runRounds(ctx context.Context) {
 	}
 }
 
-// awaitRound waits for a wake-up signal, or until the mirror's next update is due after delay. If several mirrors are
-// updated together, the delay applies only to the first of them and to any whose last update failed. The others keep
-// waiting.
+// awaitRound sleeps until the mirror's next update is due, or until it is woken. In a group of mirrors that are updated
+// together, the first one triggers the update for all. The other members therefore ignore the delay, unless they have a
+// failed update to retry.
 func (h *holder) awaitRound(ctx context.Context, delay time.Duration) {
 	for {
 		since := time.Now()
@@ -202,7 +204,8 @@ func (h *holder) isFailing() bool {
 	return !h.failingSince.IsZero()
 }
 
-// isPersistentFailure reports whether a round has failed for a reason that a quick retry does not fix.
+// isPersistentFailure reports whether a mirror update has failed for a reason that a quick retry will not fix, such as a
+// full disk.
 func isPersistentFailure(err error) bool {
 	return errors.As(err, new(*transfer.PauseError)) || errors.As(err, new(*transfer.RoomError)) || errors.As(err, new(*transfer.EmptiedError)) ||
 		errors.Is(err, transfer.ErrHomeFull)
@@ -237,15 +240,17 @@ func (h *holder) runRound(ctx context.Context) error {
 	}
 	hadJoined := h.mayUpdateJointly()
 	err = h.fetchAndRecord(ctx, nil)
-	if err == nil && !hadJoined && len(h.mirrorsUpdatedTogether()) > 1 { // update again soon, jointly, so that all mirrors of the app set show the same instant
+	// This mirror can now be updated together with those of related apps. Do so at once, so that all of them hold data from
+	// the same instant.
+	if err == nil && !hadJoined && len(h.mirrorsUpdatedTogether()) > 1 {
 		wakeup.Send(h.wakeRounds)
 	}
 	return err
 }
 
-// fetchAndRecord updates the mirror once and records the result for the report. If joint is not nil, the update is part of a
-// joint round of several mirrors; a failure is then not recorded, because another mirror may be the cause. The caller holds
-// roundLock.
+// fetchAndRecord updates the mirror once, and records the result for the host's report. The group is non-nil if several
+// mirrors are being updated together. A failure is then not recorded, because another mirror may have caused it. The caller
+// holds updateLock.
 func (h *holder) fetchAndRecord(ctx context.Context, joint *jointRound) error {
 	begun, before := time.Now(), h.report()
 	h.mu.Lock()
@@ -289,7 +294,8 @@ func (h *holder) fetchAndRecord(ctx context.Context, joint *jointRound) error {
 	return err
 }
 
-// lastPauseDuration returns how long the last round had to pause the copy, or 0 if there was no pause or it is not known.
+// lastPauseDuration returns how long the last mirror update needed to suspend the app to get a consistent snapshot. It
+// returns 0 if there was no pause or its length is unknown.
 func (h *holder) lastPauseDuration(err error) time.Duration {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return e.Needed
@@ -300,8 +306,8 @@ func (h *holder) lastPauseDuration(err error) time.Duration {
 	return 0
 }
 
-// trackLongPauses counts consecutive pauses above half of max_pause, and reports them once there are longPauses. It is called with
-// mu held.
+// trackLongPauses flags a mirror whose updates come close to suspending the app for too long. It does so when several in a
+// row have needed more than half of max_pause. The caller holds mu.
 func (h *holder) trackLongPauses(pause time.Duration) {
 	switch {
 	case pause == 0:
@@ -324,8 +330,9 @@ func (k *Keeper) isMirrorUsedForRecovery(o topology.MirrorOrder) bool {
 
 var errNoAncestor = errors.New("the mirror has writes that the home lacks")
 
-// fetchRound fetches one update of the mirror. Config.Owner may forbid overwriting the mirror's present data. Unless the
-// update is part of a joint round, fetchRound then sets that data aside and starts a new mirror.
+// fetchRound updates the mirror from the source host. It does not overwrite a mirror that has writes which the source lacks.
+// Instead it moves that data aside and starts a new mirror. When several mirrors are updated together, it just fails in that
+// case.
 func (h *holder) fetchRound(ctx context.Context, o topology.MirrorOrder, compare bool, joint *jointRound) error {
 	if h.k.isMirrorUsedForRecovery(o) {
 		return errRecovering
@@ -365,7 +372,7 @@ func (h *holder) fetchRound(ctx context.Context, o topology.MirrorOrder, compare
 	return err
 }
 
-// describeFailure formats the error of a round for users, with a remedy where one is known.
+// describeFailure formats the error of a mirror update for users, with a remedy where one is known.
 func (k *Keeper) describeFailure(o topology.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause", e.Limit)

@@ -31,7 +31,8 @@ const (
 	// copyStartTimeout is how long a backup that a user has requested waits for its copy to start. It covers the restart of
 	// an agent.
 	copyStartTimeout = 10 * time.Second
-	// dumpIdleTimeout is how long a dump may write nothing before the next backup to the same target may begin.
+	// dumpIdleTimeout keeps a stalled dump from blocking other backups. After this long without output, the dump releases
+	// its lock on the backup target.
 	dumpIdleTimeout = 5 * time.Second
 )
 
@@ -40,10 +41,10 @@ const (
 type localCopyBackups struct {
 	k    *Keeper
 	id   workload.CopyID
-	wake chan struct{} // capacity 1; signals the backupSeries that the order was updated
+	wake chan struct{} // capacity 1; wakes the backup loop when the backup settings change
 	stop func()        // stops the goroutine that makes the backups, and waits for it
 
-	waited time.Duration // how long a user's request has waited for the copy; only the backupSeries uses it
+	waited time.Duration // time that a requested backup has waited for the app to start; backup loop only
 
 	mu    sync.Mutex
 	order topology.BackupOrder
@@ -64,7 +65,8 @@ func startLocalCopyBackups(ctx context.Context, k *Keeper, o topology.BackupOrde
 	return h
 }
 
-// reconcileLocalBackups starts, updates and stops a localCopyBackups for each backup order. Only Run changes k.homes.
+// reconcileLocalBackups starts, updates and stops the backup loops of local copies, to match the assignments. Only Run
+// changes the localBackups map.
 func (k *Keeper) reconcileLocalBackups(ctx context.Context, orders []topology.BackupOrder) {
 	ended, now := maps.Clone(k.homes), map[topology.CopyKey]*localCopyBackups{}
 	for _, o := range orders {
@@ -88,7 +90,8 @@ func (k *Keeper) reconcileLocalBackups(ctx context.Context, orders []topology.Ba
 	k.mu.Unlock()
 }
 
-// Backups returns the state of the backups that this host makes of its own copies, by copy.
+// Backups returns the backup status of each copy that this host runs and backs up directly, without a mirror. The list is
+// sorted.
 func (k *Keeper) Backups() (list []topology.HomeBackup) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -101,8 +104,8 @@ func (k *Keeper) Backups() (list []topology.HomeBackup) {
 	return list
 }
 
-// update adopts a new backup order and returns true. If the order is for other data of the copy, as after a restore, it
-// changes nothing and returns false.
+// update applies new backup settings and returns true. If the copy's data has been replaced meanwhile, for example by a
+// restore, it changes nothing and returns false. The caller must then start a new localCopyBackups.
 func (h *localCopyBackups) update(o topology.BackupOrder) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -141,7 +144,8 @@ func (h *localCopyBackups) copyData(o topology.BackupOrder) (Source, error) {
 	switch {
 	case errors.Is(err, transfer.ErrNoSource):
 		return from, errNotStarted
-	case from.Dir == "": // if Dir is set, err only means that the data's marker file was not saved (full disk)
+	// Fail only if the data directory is unavailable. Other errors, such as a full disk, need not prevent a backup.
+	case from.Dir == "":
 		return from, err
 	case !slices.ContainsFunc(o.Volumes, func(dir string) bool { return isRealDir(from.Dir, dir) }):
 		return from, errNotStarted
@@ -150,7 +154,7 @@ func (h *localCopyBackups) copyData(o topology.BackupOrder) (Source, error) {
 }
 
 func (h *localCopyBackups) awaitData(ctx context.Context, requested bool) bool {
-	if port := h.backupOrder().Port; port != "" && !h.k.cfg.Selected(h.id, port) { // another copy of the app is selected, and makes the dump
+	if port := h.backupOrder().Port; port != "" && !h.k.cfg.Selected(h.id, port) { // only the copy with the required role, such as the primary, makes the dump
 		waitForSignal(ctx, h.wake, dataPoll)
 		return false
 	}
@@ -170,7 +174,8 @@ func (h *localCopyBackups) save(ctx context.Context, o topology.BackupOrder, rep
 	if err != nil {
 		return backupRecord{}, err
 	}
-	if next, err := h.k.cfg.Owner.Advance(h.id, o.Data); err == nil { // use a new lineage, because no mirror or earlier backup has these writes
+	// Start a new version in the data's history, so that this backup counts as newer than any existing mirror or backup.
+	if next, err := h.k.cfg.Owner.Advance(h.id, o.Data); err == nil {
 		from.Lineage = next
 	}
 

@@ -2,9 +2,9 @@
 
 package mirrors
 
-// This file has the source host's side of a joint round, which updates several mirrors to the same instant. Each mirror is
-// fetched by its own HTTP request. The requests wait for each other twice, as transfer.Capture.AwaitOthers describes, and
-// then share one pause of the copies.
+// This file has the source host's side of a group update, which captures the data of several copies at the same instant for
+// their mirrors. Each mirror is fetched by its own HTTP request. The handlers of those requests synchronize at barriers, so
+// that all copies can be paused together while their files are scanned.
 
 import (
 	"context"
@@ -18,27 +18,29 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// captureKey identifies a joint round (an update of several mirrors at once) on the source host.
+// captureKey identifies, on the source host, one update of a group of mirrors.
 type captureKey struct {
 	holder string
 	jointHeader
 }
 
-// jointCapture is the state that the requests of one joint round share. Keeper.mu guards it.
+// jointCapture coordinates the HTTP requests that snapshot several copies at the same instant, one request for each mirror.
+// Keeper.mu guards it.
 type jointCapture struct {
 	requests int // number of requests that are being served
 	next     *barrier
 	sent     map[workload.CopyID]time.Time // start time of each request that has sent all its data, by copy
 }
 
-// barrier is a point at which each request of a joint round waits for all others. If one request fails, the mirrors' host
-// repeats it or cancels the rest.
+// barrier makes the HTTP requests of a group snapshot wait for each other. A failed request does not block the rest for
+// ever: the client either repeats it or cancels them all.
 type barrier struct {
 	arrived int
-	over    chan struct{} // closed when all have arrived
+	over    chan struct{} // closed when all requests of the group have reached this barrier
 
-	// pauses groups the requests that need their copy paused, by the longest pause allowed. Only a stopped copy has a
-	// different limit: its scan may take minutes, and must not keep the running copies paused.
+	// pauses groups the copies that must be paused for the snapshot by their time limit. Running copies share one short
+	// pause. Stopped copies have a much longer limit and form their own group, so that their slow scan does not keep the
+	// running copies paused.
 	pauses map[time.Duration]*sharedPause
 }
 
@@ -46,7 +48,8 @@ func newBarrier() *barrier {
 	return &barrier{over: make(chan struct{}), pauses: map[time.Duration]*sharedPause{}}
 }
 
-// jointCaptureRequest is the part of one request in a jointCapture. Its methods must not be called concurrently.
+// jointCaptureRequest is one HTTP request's handle on a snapshot that covers several copies at once. Its methods must not be
+// called concurrently.
 type jointCaptureRequest struct {
 	k     *Keeper
 	key   captureKey
@@ -54,11 +57,12 @@ type jointCaptureRequest struct {
 	copy  workload.CopyID
 	limit time.Duration
 
-	shared  *sharedPause // the pause that this request asked for at the last barrier; nil if it needs none
+	shared  *sharedPause // the group pause that includes this request's copy; nil if it needs no pause
 	release func() bool  // calls shared.release, at most once
 }
 
-// joinCapture adds the request for a copy to its joint round. The caller must call leave.
+// joinCapture registers the request for one copy's data with a snapshot that covers several copies. When the request ends,
+// the caller must call the leave method of the result.
 func (k *Keeper) joinCapture(key captureKey, id workload.CopyID, limit time.Duration) *jointCaptureRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -69,7 +73,8 @@ func (k *Keeper) joinCapture(key captureKey, id workload.CopyID, limit time.Dura
 	return &jointCaptureRequest{k: k, key: key, joint: k.captures[key], copy: id, limit: limit}
 }
 
-// leave removes this request from its joint round, and releases its share of the pause.
+// leave removes this request from its group snapshot. If it was the last one that needed the copies to stay paused, they are
+// resumed.
 func (p *jointCaptureRequest) leave() {
 	if p.shared != nil {
 		p.release()
@@ -82,8 +87,8 @@ func (p *jointCaptureRequest) leave() {
 	}
 }
 
-// noteSent records that this request has sent all its data. The copies count as mirrored only once every request has done
-// so, because the mirrors' host commits nothing before that.
+// noteSent records that this copy's data has been sent. Once that is true of all copies in the group, it marks them as
+// mirrored. The receiving host commits none of them before then.
 func (p *jointCaptureRequest) noteSent(begun time.Time) {
 	p.k.mu.Lock()
 	p.joint.sent[p.copy] = begun
@@ -141,8 +146,8 @@ func (p *jointCaptureRequest) pause(ctx context.Context, limit time.Duration) (w
 		if isLast := p.release(); isLast {
 			return shared.resumeErr
 		}
-		// If the copies did not stay paused throughout, only the last request to finish reports the error. The mirrors' host
-		// then cancels the other requests.
+		// Other copies of the group are still being scanned, so wait until the pause has ended successfully. If it fails,
+		// the request that ends it returns the error, and the client then cancels this one.
 		select {
 		case <-shared.held:
 			return nil
@@ -153,21 +158,21 @@ func (p *jointCaptureRequest) pause(ctx context.Context, limit time.Duration) (w
 	return pause, nil
 }
 
-// sharedPause is one pause for the scans of several copies.
+// sharedPause suspends several copies together, so that their files can be scanned in a mutually consistent state.
 type sharedPause struct {
-	copies   []workload.CopyID // the copies to pause; complete once all requests have reached the barrier
-	scanning atomic.Int64      // number of requests that still need the pause
+	copies   []workload.CopyID // the copies to suspend; the list no longer changes once the pause begins
+	scanning atomic.Int64      // number of unfinished file scans; the copies are resumed when it reaches 0
 
-	claimed  atomic.Bool   // set by the first request, which starts the pause
+	claimed  atomic.Bool   // set by the first caller of begin, which is the one that suspends the copies
 	begun    chan struct{} // closed when the next two fields are set
 	pause    workload.Pause
 	pauseErr error
 
-	held      chan struct{} // closed after the copies are resumed, but only if they stayed paused throughout
-	resumeErr error         // result of resuming the copies; only the last request reads it
+	held      chan struct{} // closed when the pause has ended successfully; never closed if it was cut short
+	resumeErr error         // result of resuming the copies; read only by the goroutine that resumed them
 }
 
-// begin pauses the copies, or waits for the request that does.
+// begin returns once the copies are paused. The first caller pauses them, and the others wait for its result.
 func (s *sharedPause) begin(ctx context.Context, pause pauseFunc, limit time.Duration) error {
 	if s.claimed.CompareAndSwap(false, true) {
 		s.pause, s.pauseErr = pause(ctx, slices.SortedFunc(slices.Values(s.copies), workload.CopyID.Compare), limit)
@@ -181,7 +186,8 @@ func (s *sharedPause) begin(ctx context.Context, pause pauseFunc, limit time.Dur
 	}
 }
 
-// release records that one request needs the pause no longer. The last one resumes the copies.
+// release records that one copy's file scan is finished. After the last scan, it resumes all the paused copies and returns
+// true.
 func (s *sharedPause) release() (isLast bool) {
 	if s.scanning.Add(-1) > 0 {
 		return false

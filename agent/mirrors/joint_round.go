@@ -2,8 +2,8 @@
 
 package mirrors
 
-// This file has the receiving side of a joint round, which updates the mirrors of a set of apps to the same instant.
-// joint_capture.go has the source host's side.
+// This file has the receiving side of a group update, which brings the mirrors of related apps to the same instant.
+// group_snapshot.go has the source host's side.
 
 import (
 	"context"
@@ -20,14 +20,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// headerJoint is the HTTP header that marks the requests of a joint round, which updates several mirrors together. A source
-// host of an earlier release ignores it.
+// headerJoint is the HTTP header that ties together the requests for mirrors that are updated as a group. A source host of
+// an earlier release ignores it.
 const headerJoint = "Ganglion-Joint-Round"
 
-// jointHeader is the value of headerJoint.
+// jointHeader is the parsed value of the HTTP header that ties together the requests for mirrors that are updated as a
+// group.
 type jointHeader struct {
-	id      string // random ID that all requests of the round share
-	members int    // the number of mirrors in the round
+	id      string // random ID that all requests of the group share
+	members int    // number of mirrors that are updated together
 }
 
 func (j jointHeader) String() string { return j.id + " " + strconv.Itoa(j.members) }
@@ -68,7 +69,8 @@ func (h *holder) mayUpdateJointly() bool {
 	return obs.Taken != 0 && obs.Why == "" && !moves
 }
 
-// lockJointMembers returns mirrorsUpdatedTogether, and holds the roundLock of each.
+// lockJointMembers takes the update lock of this mirror and of all mirrors that are updated together with it. It returns the
+// locked mirrors.
 func (h *holder) lockJointMembers(ctx context.Context) ([]*holder, error) {
 	for {
 		members := h.mirrorsUpdatedTogether()
@@ -78,7 +80,7 @@ func (h *holder) lockJointMembers(ctx context.Context) ([]*holder, error) {
 				return nil, err
 			}
 		}
-		if slices.Equal(members, h.mirrorsUpdatedTogether()) { // the members may have changed while this call waited for the locks
+		if slices.Equal(members, h.mirrorsUpdatedTogether()) { // the group of mirrors may have changed during the wait for the locks
 			return members, nil
 		}
 		unlockAll(members)
@@ -91,11 +93,13 @@ func unlockAll(members []*holder) {
 	}
 }
 
-// jointAttempts is how often a joint round is tried. One repetition covers a copy that restarts during the pause.
+// jointAttempts is how many times a group of mirrors is tried together before each is updated separately. One retry covers a
+// copy that restarts during the snapshot.
 const jointAttempts = 2
 
-// runJointRound runs a round of each member, and returns their errors in the same order. If the joint round keeps failing,
-// each member gets a round of its own, so that one broken mirror stops no other. The caller holds the roundLock of each.
+// runJointRound updates the given mirrors to the same instant, and returns one result for each. If that keeps failing, it
+// updates them independently, so that one broken mirror does not hold back the others. The caller holds the update lock of
+// each mirror.
 func runJointRound(ctx context.Context, members []*holder) []error {
 	for range jointAttempts {
 		errs := fetchAll(ctx, members, newJointRound(len(members)))
@@ -110,7 +114,8 @@ func runJointRound(ctx context.Context, members []*holder) []error {
 	return fetchAll(ctx, members, nil)
 }
 
-// fetchAll runs the rounds of all members at the same time, each on its own if joint is nil.
+// fetchAll updates the given mirrors concurrently. With a non-nil group, they succeed or fail together. Otherwise they are
+// independent.
 func fetchAll(ctx context.Context, members []*holder, joint *jointRound) []error {
 	errs := make([]error, len(members))
 	var rounds sync.WaitGroup
@@ -131,7 +136,7 @@ func fetchAll(ctx context.Context, members []*holder, joint *jointRound) []error
 // data, so they all show the same instant even if the source host is lost midway.
 type jointRound struct {
 	header     jointHeader
-	arrived    atomic.Int64 // the members that have received all data
+	arrived    atomic.Int64 // number of mirrors that have received all their data
 	allArrived chan struct{}
 	failed     context.Context //nolint:containedctx // fail ends it, at the first failure of a member
 	fail       context.CancelFunc
@@ -143,7 +148,8 @@ func newJointRound(members int) *jointRound {
 	return j
 }
 
-// fetch runs the round of one member. It is cancelled if another member fails before all have their data.
+// fetch updates one mirror of the group, but commits only once all the others have received their data. It is cancelled if
+// any of them fails before then.
 func (j *jointRound) fetch(ctx context.Context, m *transfer.Mirror, round transfer.RoundConfig) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -29,10 +29,11 @@ import (
 
 // Owner decides which data on this host is overwritten, kept or deleted. Package agent/data implements it.
 type Owner interface {
-	// Source returns the directory of a local copy, if it contains the data that want identifies. mirror is the lineage
-	// (data history) of the mirror that is to be updated from it.
+	// Source locates the data of a local copy, for a mirror update or a backup. It fails unless the data on disk is the
+	// expected one. The last argument is the data version that the receiving mirror currently has, if any.
 	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
-	// Advance returns a new lineage that names the present state of a local copy's data.
+	// Advance starts a new version in the history of a local copy's data, and returns it. These versions show which mirror
+	// or backup is newer.
 	Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error)
 	// Overwrites reports whether the arriving data may replace a mirror.
 	Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool
@@ -44,23 +45,25 @@ type Owner interface {
 	NoRoom(*transfer.RoomError) string
 }
 
-// Source describes the data of a local copy that a mirror round or a backup reads.
+// Source describes the data of a local copy that is about to be mirrored or backed up.
 type Source struct {
 	Dir     string
 	Lineage topology.Lineage
-	Serial  uint64 // serial number of the data's checkpoint, which leaders of earlier releases use
+	Serial  uint64 // older form of version number for the data; leaders of earlier releases need it
 	Bytes   int64  // size of the data when it was last measured; 0 if unknown
 }
 
 // Config configures a Keeper.
 type Config struct {
 	Host, Mesh, MeshID string
-	// Dir is a directory on the file system of the copies' directories. It is made when it is needed.
+	// Dir stores the mirrors and the backup records, and is created on demand. It must be on the same file system as the
+	// copies' directories.
 	Dir   string
 	Owner Owner
-	// Home returns the HTTP client and URL with which a mirror's rounds are fetched from the host that runs its copy.
+	// Home returns the HTTP client and URL for fetching a mirror's updates from the host that has the original data.
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
-	// Pause freezes the writers of one or more local copies for a round; see transfer.Capture.Pause.
+	// Pause suspends the processes that write to the data of the given local copies, so that a mirror gets a consistent
+	// snapshot.
 	Pause pauseFunc
 	// Ready reports whether a local copy is ready. Dump runs a command in the copy's environment, and writes its output to
 	// w.
@@ -81,7 +84,7 @@ type Keeper struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
-	dirMu sync.Mutex // held while a mirror's directory is taken or set aside; locked before mu
+	dirMu sync.Mutex // held while a mirror's directory is moved or deleted; lock it before mu
 
 	mu             sync.Mutex
 	assigned       topology.HostAssignments
@@ -182,7 +185,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// reconcile starts, updates and stops the holders of mirrors and the backups of local copies, to match the assignments.
+// reconcile starts, updates and stops the goroutines that maintain mirrors and make backups, so that they match the
+// assignments.
 func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments) {
 	k.reconcileLocalBackups(ctx, s.Backups)
 
@@ -219,8 +223,8 @@ func (k *Keeper) allHolders() map[mirrorKey]*holder {
 
 var errPromised = errors.New("a copy is to start on it")
 
-// removeUnassignedData removes the senders, backup records and mirrors that the assignments no longer name. A mirror goes to removed/,
-// because it may be all that is left of a copy's data.
+// removeUnassignedData cleans up the files of mirrors and backups that are no longer assigned to this host. A mirror's data
+// is moved to the removed/ directory rather than deleted, because it may be all that is left of a copy's data.
 func (k *Keeper) removeUnassignedData(s topology.HostAssignments) (err error) {
 	k.dirMu.Lock()
 	defer k.dirMu.Unlock()
@@ -254,13 +258,14 @@ func (k *Keeper) removeUnassignedData(s topology.HostAssignments) (err error) {
 	return err
 }
 
-// setAside deletes a mirror's directory. If the mirror is complete, Config.Owner first moves its files to removed/.
+// setAside discards a mirror that is no longer needed. The data of a complete mirror is retained in the removed/ directory.
+// Everything else is deleted.
 func (k *Keeper) setAside(n mirrorKey) error {
 	return k.handOverAndDeleteMirror(context.Background(), n, func(tree string, st transfer.MirrorState) error { return k.cfg.Owner.SetMirrorAside(n.copy, tree, st) })
 }
 
-// handOverAndDeleteMirror deletes the directory of a mirror that is no longer in use. If the mirror is complete, it first calls take,
-// which can move the mirror's files elsewhere.
+// handOverAndDeleteMirror deletes the directory of a mirror that is no longer in use. If the mirror is complete, the
+// callback first gets the chance to move its files elsewhere.
 func (k *Keeper) handOverAndDeleteMirror(ctx context.Context, n mirrorKey, take func(tree string, st transfer.MirrorState) error) error {
 	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: k.mirrorDir(n)})
 	if err != nil {

@@ -51,7 +51,9 @@ func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64)
 		return st, err
 	}
 	release()
-	if st, _ = h.state(); st.Emptied != "" { // read the newest state: a running backup may keep the files at an older one
+	// Read the state again. While a backup runs, updates are not applied to the files, so the state obtained above may be
+	// stale.
+	if st, _ = h.state(); st.Emptied != "" {
 		return st, ErrUnfit
 	}
 	return st, nil
@@ -59,8 +61,9 @@ func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64)
 
 var errBackupCancelled = errors.New("it has given way to the start of the copy from its mirror")
 
-// Rest returns the directory with a mirror's newest data, and keeps it unchanged until release is called. If a running
-// backup keeps the directory at an older state, Rest cancels that backup and fails; the caller must then try again.
+// Rest locks a mirror's directory against updates until release is called, and returns its path. The directory always has
+// the mirror's newest data. If a running backup has delayed an update, the call cancels that backup and fails, and the
+// caller should retry.
 func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, _ topology.Lineage, release func(), err error) {
 	h := k.allHolders()[mirrorKey{id, mirror}]
 	if h == nil {
@@ -92,8 +95,8 @@ func (h *holder) lockMirrorFiles(ctx context.Context) (tree string, st transfer.
 	return tree, st, func() { releaseTree(); done() }, nil
 }
 
-// Take stops a mirror and moves its files to a new directory (to), so that a copy can start on them. It is safe to call
-// again after a crash: it moves nothing if the files are gone or the mirror is incomplete.
+// Take stops a mirror and moves its files to destDir, so that a copy can start on them. It is safe to call again after a
+// crash: it moves nothing if the files are gone or the mirror is incomplete.
 func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to string) error {
 	n := mirrorKey{id, mirror}
 	if h := k.allHolders()[n]; h != nil {

@@ -15,13 +15,13 @@ import (
 // quietPeriod is a time in which nothing writes to the data of a local copy.
 type quietPeriod struct {
 	since time.Time
-	runs  uint64 // changes each time a writer of the data runs; see Keeper.Rests
-	sent  bool   // the data has been sent to a mirror since the period began
+	runs  uint64 // changes whenever a process that can write to the data is started
+	sent  bool   // a mirror has fetched the data since the writes stopped
 }
 
-// Rests returns the mirrored local copies whose data is not being written, each with the time since when that is so. The
-// callback stopped reports whether all writers of a copy have stopped. It also returns a number that changes whenever a
-// writer runs, to reveal a short run between two calls.
+// Rests lists the mirrored local copies whose data is not being written, and since when. For each copy, the callback must
+// report whether all processes that write to its data have stopped. The callback also returns a counter that changes with
+// each start of such a process, which reveals a brief run between two checks.
 func (k *Keeper) Rests(stopped func(workload.CopyID) (runs uint64, ok bool)) (list []topology.CopyRest) {
 	s, _ := k.currentAssignments()
 	now := map[topology.CopyKey]quietPeriod{}
@@ -53,7 +53,8 @@ func (k *Keeper) hasNoWriters(key topology.CopyKey) bool {
 	return ok
 }
 
-// markSentToMirror records the end of a round that this host has served.
+// markSentToMirror records that a mirror has fetched a stopped copy's final data. A transfer that began before the copy
+// stopped writing does not count.
 func (k *Keeper) markSentToMirror(key topology.CopyKey, begun time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -63,7 +64,7 @@ func (k *Keeper) markSentToMirror(key topology.CopyKey, begun time.Time) {
 	}
 }
 
-// Sent reports whether each copy in the last result of Rests has been sent to a mirror since its writers stopped.
+// Sent reports whether the final data of every mirrored local copy that is known to have stopped has reached a mirror.
 func (k *Keeper) Sent() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

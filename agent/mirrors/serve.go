@@ -102,7 +102,7 @@ func (k *Keeper) senderFor(name, dir string) (*transfer.Sender, error) {
 	k.mu.Lock()
 	s, ok := k.senders[name]
 	k.mu.Unlock()
-	if ok && s.dir != dir { // the copy's directory has moved, because it has another user
+	if ok && s.dir != dir { // the path has changed, which happens when the app switches to another Unix user
 		k.closeSender(name)
 	}
 

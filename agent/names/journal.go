@@ -30,8 +30,8 @@ type Update struct {
 	Table            // Table.Apps has only the changed entries, unless Whole is set
 	Whole   bool     `json:"whole,omitempty"` // the update is a complete table, not only the changes
 	Removed []string `json:"removed,omitempty"`
-	// Gone lists the numbers of the removed copies, by app. If an app has a key here, its entry in Apps is a patch, which
-	// holds only the new and changed copies.
+	// Gone lists, by app, the numbers of the copies that were removed. An app that appears here, even with an empty list, is
+	// sent as a diff: its entry in Apps has only the new and changed copies.
 	Gone map[string][]int `json:"gone,omitempty"`
 }
 
@@ -78,8 +78,8 @@ func NewJournal(id string, table Table) *Journal {
 	return &Journal{at: Cursor{id, 1}, oldest: 1, table: table, changedAt: map[string]uint64{}, patches: map[Cursor]Update{}}
 }
 
-// Remember notes a table that hosts may have, such as the last one of an earlier leader. They then
-// get a patch instead of the whole table.
+// Remember stores an earlier version of the table, such as the previous leader's last one. Hosts that are still at that
+// version can then be sent a diff instead of the whole table.
 func (j *Journal) Remember(table Table, at Cursor) {
 	if at != (Cursor{}) {
 		j.recent = append(slices.Delete(j.recent, 0, max(len(j.recent)+1-maxRecent, 0)), pastTable{at, table})

@@ -11,11 +11,11 @@ import (
 // carries their traffic between hosts.
 type Network struct {
 	Range netip.Prefix    `json:"range"`
-	Link  string          `json:"link,omitempty"` // topology.LinkWireGuard or LinkVXLAN; empty while the mesh has not needed a link
+	Link  string          `json:"link,omitempty"` // tunnel type between hosts, WireGuard or VXLAN; empty until one is first needed
 	Port  int             `json:"port,omitempty"` // UDP port of the link
 	MTU   int             `json:"mtu,omitempty"`  // upper bound for the MTU of each host's link
 	Hosts map[string]Peer `json:"hosts,omitempty"`
-	// Generation is the generation of the gossip key. Each host makes a new WireGuard key when it changes.
+	// Generation counts the rotations of the gossip key. Each rotation makes the hosts replace their WireGuard keys too.
 	Generation uint64 `json:"generation,omitempty"`
 }
 
@@ -50,7 +50,8 @@ func (n *Network) Peer(host string) (Peer, bool) {
 	return p, ok
 }
 
-// Linked reports whether the link can reach host p: p has an address, and also a key if the link is WireGuard.
+// Linked reports whether enough is known about a host to open a tunnel to it: its address and, for WireGuard, its public
+// key.
 func (n *Network) Linked(p Peer) bool {
 	return p.Addr.IsValid() && (n.Link == topology.LinkVXLAN || n.Link == topology.LinkWireGuard && p.Key != "")
 }
@@ -60,8 +61,8 @@ func (n *Network) Settings() topology.NetworkSettings {
 	return topology.NetworkSettings{Range: n.Range.String(), Link: n.Link, Port: n.Port, MTU: n.MTU}
 }
 
-// buildNetwork returns the network of a state, or nil if no app needs it. A host without a report
-// keeps its address in previous.
+// buildNetwork describes the overlay network between the hosts, or returns nil if no app needs it. If a host has not
+// reported, its address is taken from the previous result.
 func buildNetwork(state *topology.State, reports map[string]Reported, previous *Network) *Network {
 	if !state.NetworkInUse() {
 		return nil

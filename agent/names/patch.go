@@ -49,7 +49,7 @@ func diffCopies(before, now []Copy) (changed []Copy, gone []int) {
 	return changed, gone
 }
 
-// patchCopies applies the result of diffCopies to before, and returns a new list.
+// patchCopies applies a diff made by diffCopies to the old list of copies, and returns a new list.
 func patchCopies(before, changed []Copy, gone []int) []Copy {
 	out := make([]Copy, 0, len(before)+len(changed))
 	for _, c := range before {

@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// addPerCopyAddresses adds a table entry for the fixed address of each copy of an app with peers = true. These entries have no Copies;
-// the copies are listed in the app's own entry. If the app turns peers off, an address stays as long as its copy runs the
-// old version.
+// addPerCopyAddresses adds a table entry for each copy of an app with peers = true, which gives every copy a fixed address
+// of its own. These entries list no copies; only the app's main entry does. When an update turns the setting off, each copy
+// keeps its address until the rollout has replaced it.
 func addPerCopyAddresses(t Table, state *topology.State, a topology.App) {
 	for n := 0; ; n++ {
 		key := topology.CopyKey{App: a.Spec.Name, N: n}

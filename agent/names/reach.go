@@ -12,11 +12,11 @@ import (
 // is zero in a table without a Network.
 type Reach struct {
 	Set     string `json:"set,omitempty"`
-	Service string `json:"service,omitempty"` // the app's name within its set, such as "db" for shop-db; see intent.App
+	Service string `json:"service,omitempty"` // short name within its project, such as "db" for the app shop-db
 	Own     bool   `json:"own,omitempty"`     // some version of the app that is in use has its own network namespace
 
-	// The fields below are set only if Own is true. A guest is an app that runs in this app's network namespace.
-	Refers   []string                  `json:"refers,omitempty"` // sorted names of the apps that this app or its guests refer to or start after
+	// The fields below are set only for an app that has its own network namespace.
+	Refers   []string                  `json:"refers,omitempty"` // Refers lists, sorted, the apps that this app depends on, through an address reference or through "after". It includes the dependencies of apps that share its network namespace.
 	Networks map[string]intent.Network `json:"networks,omitempty"`
 	DNS      []string                  `json:"dns,omitempty"`
 	Hosts    map[string]string         `json:"hosts,omitempty"` // the app's extra host name entries; set only if other apps share its network
@@ -54,7 +54,7 @@ func (r Reach) Joined() []NetworkID {
 	return ids
 }
 
-// versionsInUse returns the declaration of an app, followed by the other versions that its copies have.
+// versionsInUse returns an app's current spec, followed by any older specs that some of its copies still run.
 func versionsInUse(state *topology.State, a topology.App) []intent.App {
 	specs, seen := []intent.App{a.Spec}, []string{a.Version}
 	for p := range state.EachPlacementOf(a.Spec.Name) {
@@ -65,7 +65,7 @@ func versionsInUse(state *topology.State, a topology.App) []intent.App {
 	return specs
 }
 
-// buildReach returns the Reach of all apps.
+// buildReach returns the network access and DNS settings of each app, keyed by app name.
 func buildReach(state *topology.State, apps []topology.App) map[string]Reach {
 	all := make(map[string]Reach, len(apps))
 	refers, hasGuests := map[string][]string{}, map[string]bool{}

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// DropSilent resolves conflicts over ports whose serving copy is chosen by a check, such as a database's primary. If a copy
-// on a reporting host is selected for such a port, DropSilent removes the port from the copies on silent hosts, which cannot
-// report that they were deselected. It modifies t, which must come straight from Build. It reports whether several copies
-// claim one port, in which case the result can change when a host falls silent.
+// DropSilent keeps traffic away from a former primary after a failover. Some ports route only to the copy that has a role,
+// such as a database's primary. A host that has stopped reporting cannot say that its copy lost the role, so its claim is
+// dropped once a copy on a healthy host claims the role too. The result is true if any port has several claims; the caller
+// should then check again later. The table is modified in place, so it must be fresh from Build.
 func (t Table) DropSilent(silent func(host string) bool) (contested bool) {
 	for _, a := range t.Apps {
 		for _, p := range a.Ports {
@@ -43,8 +43,8 @@ func dropPortOnSilentHosts(copies []Copy, port string, silent func(host string) 
 	return true
 }
 
-// Keeps reports whether an open connection through port p to the copy at address to may continue. It must end only if p has
-// a select check and that copy is no longer selected.
+// Keeps reports whether an open connection to a backend may stay open. It may, unless this port routes by role, such as to a
+// database's primary, and the backend has lost that role.
 func (p Port) Keeps(to netip.AddrPort) bool {
 	is := func(b Backend) bool { return b.Addr == to }
 	return !p.Selected || slices.ContainsFunc(p.Backends, is) || slices.ContainsFunc(p.Down, is)

@@ -21,9 +21,9 @@ const (
 	hostDown
 )
 
-// tierOf ranks a copy as a backend for the port at addr. selected means that a check chooses the port's copies. Such a copy
-// loses its open connections when it leaves the backends, so it is not demoted for doubtful health, a cordon or a flapping
-// network path.
+// tierOf ranks a copy as a backend for one port, as seen from this host. Ports that route by role, such as to a database's
+// primary, close their open connections to a demoted backend. For those ports, tierOf therefore ignores the mild signals:
+// doubtful health, a cordon and a flapping network path.
 func (o Observer) tierOf(c Copy, addr netip.AddrPort, selected bool) backendTier {
 	own := c.Host == o.Name
 	whole := reach.Path{Host: c.Host, Link: c.Own.IsValid()}
@@ -45,7 +45,9 @@ func (o Observer) tierOf(c Copy, addr netip.AddrPort, selected bool) backendTier
 		return withdrawn
 	case selected:
 		return inService
-	case cordoned, path == reach.PathReturning, path == reach.PathFlapping: // check only the path to the host: a port that answers again may just have been busy
+	// Avoid a host whose connectivity has only just recovered. A single port that has just recovered is not avoided, because
+	// the app may merely have been busy.
+	case cordoned, path == reach.PathReturning, path == reach.PathFlapping:
 		return avoided
 	}
 	return inService

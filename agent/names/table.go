@@ -13,11 +13,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Table is the names table of a mesh. The zero Table is empty.
+// Table is the mesh's service discovery table, also called the names table. It maps each app to its service address, ports
+// and copies. The zero value is empty.
 type Table struct {
-	Range  netip.Prefix   `json:"range,omitzero"`
-	Range6 netip.Prefix   `json:"range6,omitzero"`
-	Apps   map[string]App `json:"apps,omitempty"` // apps that have ports or that others start after, and per-copy addresses (PeerService)
+	Range  netip.Prefix `json:"range,omitzero"`
+	Range6 netip.Prefix `json:"range6,omitzero"`
+	// Apps has an entry for each app that has ports or that another app waits for at startup. Each copy with a fixed address
+	// of its own has an extra entry.
+	Apps map[string]App `json:"apps,omitempty"`
 	// Network is nil until some app has its own network namespace. In an incremental Update, nil means no change.
 	Network *Network `json:"network,omitempty"`
 }
@@ -27,7 +30,7 @@ type App struct {
 	Slot   int                    `json:"slot,omitempty"` // index of the app's service address (see topology.Service); 0 if it has none
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
 	Copies []Copy                 `json:"copies,omitempty"` // copies that may get requests once they are ready, ordered by number
-	Done   bool                   `json:"done,omitempty"`   // the app has completed: it is a one-shot, or one of its copies has ended with success
+	Done   bool                   `json:"done,omitempty"`   // apps need not wait for this one: it is a one-shot job, or a copy exited successfully
 	Scrape map[string]string      `json:"scrape,omitempty"` // HTTP path at which metrics are scraped, by port name
 	Routed bool                   `json:"routed,omitempty"` // the app has ingress routes, so Copy.Version is set for its copies
 	Asleep bool                   `json:"asleep,omitempty"` // the app has ingress routes but is scaled to zero copies
@@ -53,8 +56,9 @@ type Copy struct {
 	// Version is the version that the process runs, which lags behind the placement during an update. It is set only if
 	// App.Routed is.
 	Version string `json:"version,omitempty"`
-	// Withdrawn marks a ready copy that is about to be stopped, and gets new connections only if no other copy is up. Ready
-	// is then false, so that a host of an earlier release skips the copy too.
+	// Withdrawn marks a healthy copy that has been taken out of load balancing because it is about to stop. It gets new
+	// connections only as a last resort. Ready is set to false as well, for the sake of older agents that do not know this
+	// field.
 	Withdrawn bool   `json:"withdrawn,omitempty"`
 	Credit    Credit `json:"credit,omitzero"`
 	Listening
@@ -62,10 +66,11 @@ type Copy struct {
 
 // Listening describes the ports of a ready copy.
 type Listening struct {
-	// Ports maps port names to numbers. A port with a select check is listed only while the copy passes that check.
+	// Ports maps port names to numbers. A port that routes by role, such as to a database's primary, is listed only while
+	// the copy has that role.
 	Ports map[string]int `json:"ports,omitempty"`
-	// Own is the address of a copy with a network of its own. Copy.Addr is then unset, so that a host of an earlier release
-	// skips the copy.
+	// Own is the copy's IP address, if it runs in its own network namespace. Copy.Addr is then left unset. Otherwise older
+	// agents, which do not know this field, would wrongly send the traffic to the host's address.
 	Own netip.Addr `json:"own,omitzero"`
 	// Loopback holds the address of each port that listens on loopback alone. Other hosts
 	// cannot reach such a port.
@@ -73,8 +78,8 @@ type Listening struct {
 	// Assumed is set if the copy was ready before its agent restarted or the leader changed, and has not been checked since.
 	// It gets requests, but apps that wait for it do not start yet.
 	Assumed bool `json:"assumed,omitempty"`
-	// Unready marks a copy that runs but is not ready. Its fixed address (peers = true) still leads to it. A copy of a
-	// Compose service with its own network also gets requests while its app has no ready copy, as it would under Docker.
+	// Unready marks a copy that runs but is not ready. It still gets traffic in two cases. One is its fixed per-copy
+	// address, if it has one. The other is a Compose service that has no ready copy, which matches Docker's behaviour.
 	Unready bool `json:"unready,omitempty"`
 	// Doubtful marks a copy whose checks have not passed lately, or whose state is unknown. It gets new
 	// connections only if no other copy can take them.
@@ -119,7 +124,7 @@ type Reported struct {
 	Addr  netip.Addr
 	Ready map[topology.CopyKey]Listening
 	Done  []topology.CopyKey // the copies that have ended with success
-	// Version returns the version that a copy runs, or "" if the host does not know it. It may be nil.
+	// Version is an optional lookup function. It returns the version that a copy runs, or "" if the host does not know it.
 	Version func(topology.CopyKey) string
 }
 
@@ -162,8 +167,8 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		if !served && !awaited[name] {
 			continue
 		}
-		// A one-shot job always counts as Done. The planner places a new version of an app only after the jobs that it waits
-		// for have succeeded, so no placed copy has to wait for one, even in a rollback.
+		// Done releases the apps that wait for this one at startup. Set it for every one-shot job, because hosts never need
+		// to wait for those: the planner does not place the dependent apps until the job has succeeded.
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
@@ -217,8 +222,8 @@ func copyEntry(p topology.Placement, routed bool, reports map[string]Reported, p
 	return Copy{N: p.N, Host: p.Host}
 }
 
-// addStillReferencedAddrs adds the addresses of deleted apps and copies to which some version still refers. Copies of such a version can
-// then still start; their connections to those addresses are refused.
+// addStillReferencedAddrs keeps the address of a deleted app or copy in the table while another app's spec still mentions
+// it. That app can then still start, although its connections to the address are refused.
 func addStillReferencedAddrs(t Table, state *topology.State, apps []topology.App) {
 	if state.Services().Len() == countServiceAddresses(t) {
 		return

@@ -17,26 +17,28 @@ import (
 // attribute. For a larger app, each host uses a different subset of the copies.
 const MaxBackends = 1024
 
-// Observer is the host for which a View is computed, with its own observations, which override the table.
+// Observer holds what one host knows first-hand: the state of its own copies, and which other hosts it can reach. When the
+// host chooses backends, this overrides the leader's service discovery table.
 type Observer struct {
 	Name string
 	Reported
 	// Down reports whether gossip considers another host failed or gone.
 	Down func(host string) bool
-	// Cordons holds the hosts that are out of service, which may include the observer.
+	// Cordons holds the hosts that are out of service, possibly including this one.
 	Cordons map[string]topology.Cordon
-	// Paths holds the paths on which the observer has lately failed to connect.
+	// Paths holds the connectivity state of the hosts and ports that this host has recently failed to reach.
 	Paths map[reach.Path]reach.PathState
 }
 
-// View is the table as one host uses it, in the address family of that host.
+// View is one host's load-balancing configuration: each service address with its backends. It uses that host's IP family.
 type View struct {
 	Range    netip.Prefix `json:"range,omitzero"`
 	Services []Service    `json:"services"` // sorted by app name
 	// Foreign names a host whose ready copies this host cannot use, because that host has the other IP family. It is empty
 	// if there is none.
 	Foreign string `json:"foreign,omitempty"`
-	// Network is the network of the copies. It is nil unless this host has a subnet in it, which Self then describes.
+	// Network is the overlay network of the copies, or nil if this host has no subnet in it. Self is this host's entry in
+	// that network.
 	Network *Network `json:"network,omitempty"`
 	Self    Peer     `json:"self,omitzero"`
 }
@@ -51,12 +53,12 @@ type Service struct {
 	// The fields below are set only in a View with a Network.
 	Set      string      `json:"set,omitempty"`
 	Networks []NetworkID `json:"networks,omitempty"`
-	Internal bool        `json:"internal,omitempty"` // the app's copies can reach only their Networks and the addresses in Refers
+	Internal bool        `json:"internal,omitempty"` // no outside access: the app reaches only its networks and the apps it depends on
 	Unready  bool        `json:"unready,omitempty"`  // no copy is ready, so the backends are copies that run but are not ready
 	// Sender is the device group of the copies' interfaces, by which nftables recognizes the app's packets. It is 0 if no
 	// copy has a network of its own.
 	Sender int `json:"-"`
-	// Refers has the service addresses that the app may reach outside of its networks.
+	// Refers lists the addresses of the apps that this app depends on. It may reach them even if they are on other networks.
 	Refers []netip.Addr `json:"-"`
 	// Own lists the addresses of the app's running copies, ready or not, that have their own network namespace.
 	Own []netip.Addr `json:"-"`
@@ -68,9 +70,9 @@ type Service struct {
 type Port struct {
 	topology.ServicePort
 	Backends []Backend `json:"backends"`
-	// Down lists the copies on failed hosts, but only if no other copy is left. Their open connections stay, because a copy
-	// may outlive its agent. If a check selects the port's copies, these are left out of Backends, because they may no
-	// longer be selected.
+	// Down lists the copies on failed hosts, but only if no other copy is left. Open connections to them are kept, because a
+	// copy may outlive its agent. Normally they are also in Backends, as a last resort. For a port that routes by role they
+	// are not, because they may have lost the role.
 	Down []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
 	Unreachable bool `json:"unreachable,omitempty"`
@@ -91,8 +93,8 @@ type Backend struct {
 	Version string `json:"version,omitempty"`
 }
 
-// View returns the services with their backends, as the host o sees them. For its own copies, the host's observations
-// override the table. Each port gets the best copies available, so even a copy of doubtful health stays if it is the last
+// View computes the backends of every service for one host. For the copies that run on that host, its local knowledge
+// overrides the table. Each port gets the healthiest copies available, so even a doubtful copy is used if it is the last
 // one.
 func (t Table) View(o Observer) View {
 	v := View{Range: t.Range, Services: []Service{}}
@@ -132,7 +134,7 @@ func (t Table) View(o Observer) View {
 		v.Services = append(v.Services, s)
 	}
 
-	// References can be resolved only once all services have their addresses.
+	// Now that all services have their addresses, look up those of the apps that each one depends on.
 	for i, s := range v.Services {
 		if s.Sender != 0 {
 			v.Services[i].Refers = v.addrsOf(t.Apps[s.App].Refers)
@@ -154,7 +156,8 @@ func (v View) addrsOf(apps []string) (addrs []netip.Addr) {
 	return addrs
 }
 
-// dropUnroutable removes the copies with a network of their own to which this host has no route.
+// dropUnroutable filters out the copies whose overlay network address this host cannot route to. Copies that use their
+// host's network always stay.
 func (v View) dropUnroutable(copies []Copy) []Copy {
 	return slices.DeleteFunc(copies, func(c Copy) bool {
 		peer, _ := v.Network.Peer(c.Host)
@@ -176,7 +179,8 @@ func servingCopies(a App, running []Copy) []Copy {
 	return ready
 }
 
-// addNetwork sets the fields of a service that only a view with a Network has.
+// addNetwork fills in the overlay network fields of a service, such as the networks it has joined and the addresses of its
+// copies.
 func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 	a := t.Apps[s.App]
 	if s.Set, s.Networks = a.Set, a.Joined(); !a.Own {
@@ -210,8 +214,9 @@ func (o Observer) portWithBackends(p topology.ServicePort, copies []Copy) Port {
 	return port
 }
 
-// runningCopies returns the running copies of an app, including those marked Unready. A copy on the observer's host counts
-// only if the table lists it too, because only the leader knows whether it is a standby.
+// runningCopies returns the running copies of an app, ready or not. For copies on this host, it uses the local state. It
+// still ignores a local copy that the leader's table omits, because the leader may be keeping traffic away from that copy on
+// purpose.
 func (o Observer) runningCopies(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
@@ -232,7 +237,7 @@ func (o Observer) runningCopies(name string, a App) []Copy {
 	return out
 }
 
-// portOf returns the address at which the observer reaches a port of a copy, or the zero value if it cannot.
+// portOf returns the address at which this host reaches a port of a copy, or the zero value if it cannot.
 func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 	addr, number := cmp.Or(c.Own, c.Addr), c.Ports[port]
 	loopback, confined := c.Loopback[port]
@@ -245,9 +250,9 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 	return netip.AddrPortFrom(addr, uint16(number))
 }
 
-// bestBackends returns the copies in the best tier, which get new connections, and that tier. It skips copies without a
-// valid address. For a Local published port it always includes the observer's own copies, because no others may serve that
-// port.
+// bestBackends chooses the copies that get a port's new connections. It groups the copies by health, and returns the best
+// non-empty group and its rank. Copies without a valid address are skipped. If the port is published for host-local traffic
+// only, this host's copies are included even with a worse rank, because no others can serve it.
 func (o Observer) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank backendTier) {
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
@@ -282,8 +287,9 @@ func (o Observer) subsetForHost(all []Backend) []Backend {
 	return slices.Concat(all[first:], all[:first])[:MaxBackends]
 }
 
-// Up reports whether an app has completed (App.Done), or has a checked, ready copy on a host that is not down. If current is
-// false, the table may date from before a power cut, so only the observer's own copies count.
+// Up reports whether an app is available to the apps that depend on it. It is if it has completed, or has a copy that passes
+// its checks on a live host. A table that was only loaded from disk may list remote copies that are long gone. Unless
+// tableIsCurrent is true, only local copies therefore count.
 func (t Table) Up(app string, o Observer, current bool) bool {
 	a := t.Apps[app]
 	return a.Done || slices.ContainsFunc(o.runningCopies(app, a), func(c Copy) bool {

@@ -7,13 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// withdrawalTimeout is how long a copy stays out of load balancing after the leader has ordered its update. If its host has
-// not stopped it by then, for example during a download, the copy gets connections again, and later waits its full
-// stop.delay.
+// withdrawalTimeout limits how long a copy stays out of load balancing once its host has been told to replace it. If the
+// host takes longer, for example to download an image, the copy gets traffic again. Its connection draining (stop.delay)
+// then starts over when it is stopped.
 const withdrawalTimeout = 3 * time.Second
 
-// Credit is the time that counts towards a copy's stop.delay because the copy was already out of load balancing. Passed is
-// that time, up to the moment when the copy's placement changed to Generation.
+// Credit shortens the connection draining (stop.delay) before a copy is replaced. Passed is how long the copy has already
+// been out of load balancing. Generation identifies the placement change to which that applies.
 type Credit struct {
 	Generation uint64        `json:"generation"`
 	Passed     time.Duration `json:"passed"`
@@ -26,11 +26,11 @@ type Withdrawals map[topology.CopyKey]withdrawal
 type withdrawal struct {
 	since      time.Time
 	generation uint64 // placement generation of the process that is to be replaced
-	credit     Credit // time that counts towards stop.delay; zero until the placement changes
+	credit     Credit // connection draining time already served; zero until the copy's replacement is committed
 }
 
-// Next returns the updated withdrawals; wanted lists the copies that the planner now wants out of load balancing. A copy
-// whose placement has changed stays withdrawn until its host has replaced it, or withdrawalTimeout has passed.
+// Next returns the new set of copies that are out of load balancing. It contains the copies that the planner asks for. It
+// also keeps each earlier copy whose replacement is under way, for at most withdrawalTimeout.
 func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) Withdrawals {
 	next := Withdrawals{}
 	for _, key := range wanted {
@@ -55,8 +55,8 @@ func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs 
 	return next
 }
 
-// Withdraw marks the copies in w as Withdrawn. It modifies t, which must come straight from Build. It skips an app that
-// listens on loopback, because its copies cannot stand in for each other.
+// Withdraw takes the given copies out of load balancing. It skips apps with a loopback-only port, because local clients
+// could not switch to a copy on another host. The table is modified in place, so it must be fresh from Build.
 func (t Table) Withdraw(w Withdrawals) {
 	for key, x := range w {
 		copies := t.Apps[key.App].Copies

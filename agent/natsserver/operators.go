@@ -29,7 +29,7 @@ const (
 	leaderPollInterval = 250 * time.Millisecond
 )
 
-// operatorState is a Slot's state about the operators who subscribe at its NATS server.
+// operatorState tracks the users who connect to this host's NATS server from outside the mesh.
 type operatorState struct {
 	admitted chan struct{} // cap 1: scopes has a new entry
 	// hasHeardLeader is set once this agent has had contact with a leader. Until then, its state is that of its last
@@ -82,8 +82,8 @@ func (n *Slot) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
 	return scope, ok
 }
 
-// watchTokens triggers a recheck of the connections when a token that was used here expires, is revoked or covers other
-// apps. It sleeps while no operator has connected.
+// watchTokens makes the NATS server reauthorize its connections when an operator's token expires, is revoked or has its
+// permissions changed. It is idle until an operator connects.
 func (n *Slot) watchTokens(ctx context.Context) {
 	o := &n.operators
 	for !o.hasHeardLeader.Load() && ctx.Err() == nil {
@@ -171,8 +171,9 @@ func (n *Slot) OperatorURLs(dialled string) []string {
 	return append(urls, n.otherServerAddrs(mesh.TagNATS, "tls://%s")...)
 }
 
-// addCertificateIP adds an IP address to the server's certificate. The server cannot learn it otherwise: a TLS client sends the name
-// that it has dialled, but not the address, and a NAT hides it.
+// addCertificateIP adds an IP address to the NATS server's certificate, so that clients that connect to that address accept
+// it. This is needed for a public address in front of a NAT. The server cannot discover such an address, because TLS SNI
+// carries only host names.
 func (n *Slot) addCertificateIP(ip net.IP) {
 	o := &n.operators
 	o.mu.Lock()
@@ -190,8 +191,8 @@ func (n *Slot) addCertificateIP(ip net.IP) {
 	}
 }
 
-// serveClients starts two background tasks for a ready server: sending receipts to publishers, and checking the tokens of
-// operators. They run until stop is called.
+// serveClients starts two background tasks for a ready server. One acknowledges the events that hosts publish, and the other
+// watches the operators' tokens. They run until stop is called.
 func (n *Slot) serveClients(ctx context.Context, srv *events.Server) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -67,8 +67,7 @@ func (p *localPort) setOpen(ctx context.Context, open bool) {
 
 const loopback = "127.0.0.1"
 
-// servesLoopback reports whether this host's own server, where it runs, listens at the loopback
-// address.
+// servesLoopback reports whether the configured bind address of the embedded NATS server covers 127.0.0.1.
 func (n *Slot) servesLoopback() bool {
 	ip := net.ParseIP(n.cfg.Bind)
 	return ip.IsUnspecified() || ip.Equal(net.ParseIP(loopback))
@@ -155,8 +154,8 @@ func (c *memberConn) Close() error {
 	return c.Conn.Close()
 }
 
-// relay accepts connections from l and pipes each to a new connection from dial. most limits the number of concurrent
-// connections. It closes them all when ctx ends or l is closed.
+// relay is a TCP proxy: for each accepted connection it dials an upstream connection and copies the data both ways.
+// Connections beyond maxConns are dropped. All are closed when ctx ends or the listener is closed.
 func relay(ctx context.Context, l net.Listener, most int, dial func(ctx context.Context, from net.Conn) (net.Conn, error)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var open sync.WaitGroup

@@ -28,8 +28,8 @@ type ReplicaConfig struct {
 	DiskFull func() bool // reports whether the disk of Dir has no free space
 }
 
-// jetStreamControl decides whether a voter's NATS server runs JetStream, and with which voters. A nil jetStreamControl means
-// that the event stream is off. Only the field failure may be used outside of Slot.Run.
+// jetStreamControl decides whether a voter's NATS server runs JetStream, and with which other voters. It is nil if the event
+// stream is turned off. It belongs to the goroutine of Slot.Run; only its atomic field may be read elsewhere.
 type jetStreamControl struct {
 	cfg     ReplicaConfig
 	running *events.ReplicaConfig // JetStream configuration of the current server; nil if it runs without JetStream
@@ -45,15 +45,15 @@ func newJetStreamControl(cfg *ReplicaConfig) *jetStreamControl {
 	return &jetStreamControl{cfg: *cfg}
 }
 
-// voterSetHash returns a short hash that identifies a set of Raft servers by their ids. A voter that has lost its disk comes back
-// with another id, and so changes the epoch.
+// voterSetHash returns a short hash of the voters' Raft server IDs, which identifies one incarnation of the JetStream
+// cluster. A voter that has lost its disk comes back with a new ID, so that changes the hash too.
 func voterSetHash(ids []string) string {
 	sum := sha256.Sum256([]byte(strings.Join(slices.Sorted(slices.Values(ids)), "\n")))
 	return hex.EncodeToString(sum[:8])
 }
 
-// configure adds the replica to the configuration of the next server, unless JetStream has failed and may not be retried
-// yet.
+// configure enables JetStream in the configuration of a NATS server that is about to start. It leaves JetStream off while
+// the disk is full, or while backing off after a failure.
 func (r *jetStreamControl) configure(c *events.ServerConfig, voters []string) {
 	if r == nil {
 		return
@@ -97,8 +97,8 @@ func (r *jetStreamControl) serverEnded(err error) {
 	}
 }
 
-// needsRestart reports whether the server must be replaced because the voters have changed or JetStream may be retried. On a
-// full disk it stops the server's JetStream, because Raft needs the remaining space.
+// needsRestart reports whether the NATS server must be restarted, either because the voters have changed or to give a failed
+// JetStream another try. As a side effect, it stops JetStream if the disk is full, to leave the remaining space to Raft.
 func (r *jetStreamControl) needsRestart(srv *events.Server, voters []string) bool {
 	switch {
 	case r.running == nil:

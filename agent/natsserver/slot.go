@@ -1,5 +1,5 @@
-// Package natsserver runs the embedded NATS server of a voter, and relays the NATS
-// clients of every other host to one.
+// Package natsserver runs an embedded NATS server on each voter. On all other hosts it runs a proxy that forwards local NATS
+// clients to a voter.
 package natsserver
 
 import (
@@ -19,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// How often the Slot checks whether this host is a voter, because Raft does not signal that. The short interval applies
-// while the host has a Raft server without a vote.
+// These intervals say how often to check whether this host is a voter, because Raft does not signal a promotion. The short
+// one applies while the host's Raft server is a non-voter.
 const (
 	nonVoterPollInterval = time.Second
 	pollInterval         = 5 * time.Second
@@ -51,7 +51,7 @@ type Slot struct {
 
 	cfg      Config
 	server   atomic.Pointer[events.Server]
-	relaying atomic.Bool // programs of this host reach a server through localPort
+	relaying atomic.Bool // the loopback proxy for local NATS clients is listening
 
 	replica *jetStreamControl // nil: no JetStream
 	serving sync.Mutex        // held while a server may use the replica's directory
@@ -66,7 +66,7 @@ type Slot struct {
 
 }
 
-// New returns a Slot that serves nothing before Run.
+// New returns a Slot. It opens no ports until Run is called.
 func New(cfg Config) *Slot {
 	return &Slot{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
@@ -79,8 +79,8 @@ func New(cfg Config) *Slot {
 // formerVoterGrace is how long a former voter may still publish a leader's events.
 const formerVoterGrace = time.Hour
 
-// MayLead reports whether a host that calls from an address is, or recently was, in the quorum.
-// Only such hosts may open routes and publish a leader's events.
+// MayLead reports whether a connecting host is in the Raft quorum, or was within the last hour. Only such hosts may join the
+// NATS cluster or publish the events that are reserved for the leader.
 func (n *Slot) MayLead(host string, from net.Addr) bool {
 	inside := host == n.self.Name
 	if !inside && from != nil {
@@ -228,7 +228,8 @@ func (n *Slot) recheck(srv *events.Server) {
 	}
 }
 
-// SensesChanged makes the server update which events workers may subscribe to, after a change of the declared senses.
+// SensesChanged makes the NATS server update which events workers may subscribe to. Call it when sensor declarations change,
+// because workers get only the events that sensors need.
 func (n *Slot) SensesChanged() { wakeup.Send(n.recheckDue) }
 
 // HostsRemoved closes the NATS connections of removed hosts.

@@ -19,7 +19,8 @@ import (
 // streamGrace is how long the event stream must be failing before the host reports it. A change of the voters takes less.
 const streamGrace = 20 * time.Second
 
-// StreamUpstream returns a copy of the given upstream that uses only the embedded NATS servers that have the event stream.
+// StreamUpstream narrows a publisher's choice of NATS servers to those with JetStream enabled. It does not modify its
+// argument.
 func (n *Slot) StreamUpstream(all events.Upstream) events.Upstream {
 	narrow := all
 	narrow.Local = func() events.InProcess {
@@ -43,8 +44,8 @@ func (n *Slot) StreamUpstream(all events.Upstream) events.Upstream {
 	return narrow
 }
 
-// WatchStream updates this host's note about the event stream, until ctx ends. It also deletes the replica of a former voter
-// once the stream works without it.
+// WatchStream shows a warning on this host while the JetStream event stream is failing. If this host is no longer a voter,
+// it also deletes the local JetStream data, provided that the stream is healthy. It runs until ctx ends.
 func (n *Slot) WatchStream(ctx context.Context, stream *events.Stream, notes *mesh.Notes) error {
 	lastHealthy := time.Now()
 	for sleep.For(ctx, sleep.Tick(pollInterval)) {
@@ -63,7 +64,7 @@ func (n *Slot) WatchStream(ctx context.Context, stream *events.Stream, notes *me
 	return nil
 }
 
-// dropReplica deletes this host's replica, unless a server is about to use it.
+// dropReplica deletes this host's JetStream data, unless the embedded NATS server is starting or running.
 func (n *Slot) dropReplica() {
 	if !n.serving.TryLock() {
 		return
@@ -74,8 +75,8 @@ func (n *Slot) dropReplica() {
 	}
 }
 
-// streamNote returns what is wrong with the event stream as one host sees it, or "". A voter reports the hosts that have the
-// stream turned off. Other hosts report that only if no voter has it on.
+// streamNote returns this host's warning about the event stream, or "". One cause is that the setting nats_stream differs
+// between hosts. Voters always warn about that. Other hosts do so only if it leaves them with no server for the stream.
 func streamNote(members []gossip.Member, votes, embedded bool, replica, feed error) string {
 	var off []string
 	served := false

@@ -24,7 +24,8 @@ const (
 	longestPause = 30 * time.Second
 )
 
-// Lead sends the mesh's troubles to the webhooks until ctx ends, which it does with the leader's term.
+// Lead periodically checks the mesh for problems, and sends alerts and heartbeats to the configured webhooks. It runs on the
+// leader. The caller cancels ctx when leadership ends.
 func (n *Notifier) Lead(ctx context.Context, node *consensus.Node) {
 	var trackers map[string]*alerts.Tracker
 	for ctx.Err() == nil {
@@ -65,8 +66,8 @@ func (n *Notifier) findTroubles(ctx context.Context, state *topology.State, now 
 	return seen, known
 }
 
-// alarmsFor selects the troubles that a notify declaration should get: those of its level, and only those of its set of apps
-// if it is limited to that.
+// alarmsFor selects the problems to send to one webhook. It filters them by the webhook's severity level and, if so
+// configured, by its group of apps.
 func alarmsFor(decl topology.Notify, v health.Verdict, state *topology.State) health.Alarms {
 	spec := decl.Spec
 	seen := v.Alarms(health.Level(cmp.Or(spec.Level, intent.NotifyCritical)))
@@ -77,12 +78,12 @@ func alarmsFor(decl topology.Notify, v health.Verdict, state *topology.State) he
 		seen.List = alarmsOfSet(seen.List, decl.Set, state)
 	}
 	for i := 0; state.Level() < topology.LineageLevel && i < len(seen.List); i++ {
-		seen.List[i].Cause = "" // a voter of an earlier release cannot store the cause
+		seen.List[i].Cause = "" // older voters do not know this field, so it must not go into the Raft log
 	}
 	return seen
 }
 
-// alarmsOfSet returns the alarms about the apps of a set, and their causes.
+// alarmsOfSet keeps only the alarms about one group of apps, and the alarms behind those, such as the failure of their host.
 func alarmsOfSet(alarms []health.Alarm, set string, state *topology.State) []health.Alarm {
 	wanted := map[string]bool{} // keys of the alarms to keep
 	for _, a := range alarms {
@@ -93,8 +94,8 @@ func alarmsOfSet(alarms []health.Alarm, set string, state *topology.State) []hea
 	return slices.DeleteFunc(alarms, func(a health.Alarm) bool { return !wanted[a.Key] })
 }
 
-// sendHeartbeat calls a heartbeat URL if that is due and there is no trouble. It commits the alerts too, so that a new
-// leader does not send heartbeats during a trouble.
+// sendHeartbeat pings a dead man's switch URL when a ping is due, unless the mesh has a problem. It also stores the open
+// alerts in Raft, so that after a change of leader the pings stay off until the problem is resolved.
 func (n *Notifier) sendHeartbeat(ctx context.Context, node *consensus.Node, decl topology.Notify, t *alerts.Tracker, next []topology.Alert) {
 	failure, now := decl.Failure, time.Now()
 	if t.Beats(now, decl.Spec.Heartbeat.Std(), next) && node.Settle(ctx) == nil { // send no heartbeat unless a majority still confirms this leader
@@ -116,7 +117,7 @@ func (n *Notifier) sendAlerts(ctx context.Context, node *consensus.Node, decl to
 	}
 
 	due := t.Due(time.Now(), next)
-	if len(due) == 0 || node.Barrier(ctx) != nil { // a deposed leader must not post beside the new one
+	if len(due) == 0 || node.Barrier(ctx) != nil { // the barrier confirms leadership, so that a deposed leader sends no duplicates
 		return
 	}
 	state := node.State()

@@ -52,7 +52,7 @@ func New(cfg Config) *Notifier {
 	return &Notifier{cfg, webhook.NewSender(func(ctx context.Context, _, addr string) (net.Conn, error) { return cfg.Dialer.Dial(ctx, addr) })}
 }
 
-// Test sends a test message to the webhook of a declaration, once.
+// Test sends one test message to the webhook of the named notify block.
 func (n *Notifier) Test(ctx context.Context, state *topology.State, name string) error {
 	x, ok := topology.NotifyOf(state, name)
 	if !ok {
@@ -72,7 +72,9 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 
 // deliver posts the alerts that are due, and paces the next post.
 func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec intent.Notify, t *alerts.Tracker, due []topology.Alert) error {
-	if x, _ := topology.NotifyOf(state, spec.Name); x.Repeats(state) { // a duplicate declaration posts nothing, but tracks its alerts in case it must take over
+	// Another notify block already sends these alerts to the same webhook. Mark them as sent, so that they are not repeated
+	// if that block is deleted.
+	if x, _ := topology.NotifyOf(state, spec.Name); x.Repeats(state) {
 		t.Posted(time.Now(), time.Duration(spec.After), true)
 		return nil
 	}
@@ -153,7 +155,8 @@ func describePostError(err error) string {
 	return "the connection has failed"
 }
 
-// checkInterval returns how often to check the mesh for a list of notify declarations.
+// checkInterval returns how often to look for problems in the mesh. It follows from the shortest alert delay or heartbeat
+// interval among the given webhooks.
 func checkInterval(list []topology.Notify) time.Duration {
 	after := time.Hour
 	for _, x := range list {
@@ -162,7 +165,8 @@ func checkInterval(list []topology.Notify) time.Duration {
 	return alerts.Every(after)
 }
 
-// keepEntryPerNotify returns a map with one value for each declaration in list: the one from known, or else a new one.
+// keepEntryPerNotify returns a map with exactly one entry for each notify block, keyed by name. Existing entries are reused,
+// and missing ones are allocated.
 func keepEntryPerNotify[T any](known map[string]*T, list []topology.Notify) map[string]*T {
 	out := map[string]*T{}
 	for _, x := range list {

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// electionTime is how long a host without a leader waits before it reads the notify declarations, which may require
-// replaying its Raft log.
+// electionTime is how long the watcher ignores a missing leader, to let a normal election finish. Only then does it look up
+// the webhooks, which can be costly because it may have to replay the Raft log.
 const electionTime = 5 * time.Second
 
 // leaderLossWatcher sends the alert that the mesh has no leader, and its resolution. It keeps its alerts on this host's
@@ -73,7 +73,9 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 	if known.MeshID() != "" {
 		w.state = known
 	} else if w.state == nil || w.state.MeshID() == "" {
-		if m.Raft.Node() == nil && m.Router.Contact.Holds() { // without its Raft log, this host has no URL to send the resolution to
+		// A leader is back, but this host is no longer a Raft server and so cannot look up the webhook URLs. Drop its alerts
+		// without sending the all-clear.
+		if m.Raft.Node() == nil && m.Router.Contact.Holds() {
 			for name := range w.ownAlerts {
 				w.saveAlerts(name, nil)
 			}
@@ -100,8 +102,9 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 	return checkInterval(list)
 }
 
-// observeLeader returns what this host knows about the leader. A leader counts as present if gossip considers it alive or it
-// receives this host's reports, because then only the connection between two Raft servers is broken.
+// observeLeader collects the input for deciding whether to send a "no leader" alert. The local Raft server's view is not
+// enough, because a single broken connection can mislead it. The leader still counts as present if gossip shows it alive, or
+// if this host's reports reach it.
 func (w *leaderLossWatcher) observeLeader(known *topology.State) alerts.Sighting {
 	m := w.cfg.Mesh
 	other := func(h gossip.Member) bool { return h.Name != m.Self.Name }
@@ -128,7 +131,8 @@ func (w *leaderLossWatcher) hasSentAlert() bool {
 	return false
 }
 
-// gossipAlertSent sets a gossip tag while this host has sent the alert, so that the other survivors do not send it too.
+// gossipAlertSent announces in a gossip tag whether this host has an unresolved "no leader" alert out, so that other hosts
+// do not send the same alert.
 func (w *leaderLossWatcher) gossipAlertSent() {
 	if w.hasSentAlert() {
 		w.cfg.Tags.Set(mesh.TagNotified, "1")
@@ -137,8 +141,8 @@ func (w *leaderLossWatcher) gossipAlertSent() {
 	}
 }
 
-// saveAlerts stores the alerts of a declaration. A failed write is only logged, because a full disk may be the cause of the
-// trouble and must not hold back the message.
+// saveAlerts writes one webhook's open alerts to this host's disk. A failed write is only logged: a full disk may be the
+// very problem to report, and must not hold back the message.
 func (w *leaderLossWatcher) saveAlerts(name string, list []topology.Alert) {
 	if slices.Equal(w.ownAlerts[name], list) {
 		return

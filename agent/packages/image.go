@@ -76,8 +76,8 @@ func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error
 	return nil
 }
 
-// imageProgress describes the progress of an image, given that done bytes of layer i are finished. The text counts the bytes
-// of all layers.
+// imageProgress formats a progress message for an image, in bytes over all its layers. Earlier layers count as complete, and
+// doneBytes is the progress within the current one.
 func imageProgress(d artifact.Digest, layers []image.Layer, i int, done int64) string {
 	var size int64
 	for n, l := range layers {

@@ -65,7 +65,7 @@ func (j *fetchJob) finish() {
 	j.k.wakeRun()
 }
 
-// attempt tries once to fetch, admit and unpack the package.
+// attempt tries once to download the package, check that it is allowed to run, and unpack it.
 func (j *fetchJob) attempt(ctx context.Context) error {
 	select {
 	case j.k.slots <- struct{}{}:
@@ -136,10 +136,10 @@ func (j *fetchJob) setState(st State) {
 	}
 }
 
-// recordFailure puts a failure into the job's state. An absent or corrupt package counts as failed only after
-// Config.Patience, because it may still be on its way to the sources. Faults of this host or the network never mark the
-// package as failed. recordFailure reports whether the package is only a spare for a rollback (Wanted.Spare). If a spare has
-// failed or does not fit, it is not fetched again for a while.
+// recordFailure puts an error into the job's state. The package is marked as failed if it was refused, or if it has stayed
+// missing or corrupt for Config.Patience. Errors of this host or the network never do that. The result is true if the
+// package was only being prefetched for a possible rollback. Such a prefetch is suspended for a while if the package has
+// failed or does not fit.
 func (j *fetchJob) recordFailure(err error) (spare bool) {
 	now := time.Now()
 	bad := false
@@ -167,9 +167,9 @@ func (j *fetchJob) recordFailure(err error) (spare bool) {
 	return spare
 }
 
-// isRequired reports whether other packages may be removed to make space for this one. That is so if Keeper.Want lists it as
-// needed, or a push waits for it. A copy's request through Keeper.Get is not enough, because it lingers after a rollback. It
-// is called with Keeper.mu held.
+// isRequired reports whether this download may evict other packages to make space. It may if the package is on this host's
+// list of needed packages, or is being uploaded to the mesh. A request through Keeper.Get does not count, because it stays
+// active for minutes after the copy has stopped needing the package. The caller holds Keeper.mu.
 func (j *fetchJob) isRequired() bool {
 	_, asked := j.k.requests[j.ref]
 	return j.k.wanted[j.ref] || asked && j.ref.Plain == onlyStored

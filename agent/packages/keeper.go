@@ -60,7 +60,7 @@ type State struct {
 type Config struct {
 	Store   *artifact.Store
 	Fetcher *artifact.Fetcher
-	// Sources returns the hosts to ask for a package. from is a host that is known to have it, or empty.
+	// Sources returns the hosts to ask for a package. The argument names a host that is known to have it, and may be empty.
 	Sources func(from string) []artifact.Source
 	// Admit checks a fetched package before it is unpacked; nil admits all. artifact.ErrRefused
 	// marks the package itself as bad.
@@ -120,11 +120,11 @@ type Wanted struct {
 	Unpacked []Ref // packages to fetch and unpack, for copies that run here now or soon
 	Stored   []Ref // packages to fetch without unpacking, so that other hosts can get them here
 	Spare    []Ref // packages of earlier app versions, stored only if there is free space
-	// Pinned packages are not fetched, but are kept if this host has them, like those in the lists above. The packages of
-	// Config.Earlier are still removed when space is short.
+	// Pinned lists further packages to protect from garbage collection. They are not downloaded if they are missing. Those
+	// that only old app versions use can still be evicted when disk space is short.
 	Pinned map[artifact.Digest]bool
-	// Assigned are the pinned packages of the apps with copies on this host. The unpacked files of other pinned packages are
-	// removed when space is short.
+	// Assigned lists the packages of apps that have copies on this host. When disk space is short, the packages of other
+	// apps lose their unpacked files first.
 	Assigned map[artifact.Digest]bool
 }
 
@@ -139,7 +139,7 @@ type Keeper struct {
 
 	freeing  chan struct{} // cap 1: held while space is freed
 	lowSpace chan int64    // capacity 1; passes the number of bytes to free from FreeSpace to Run
-	saving   sync.Mutex    // held while ages are saved; locked before mu
+	saving   sync.Mutex    // held while the packages' idle times are written to disk; lock it before mu
 
 	mu        sync.Mutex
 	hasWanted bool // Want has been called
@@ -152,7 +152,7 @@ type Keeper struct {
 
 	spare    map[Ref]bool
 	assigned map[artifact.Digest]bool
-	givenUp  map[artifact.Digest]time.Time // when a spare package was removed, or could not be fetched
+	givenUp  map[artifact.Digest]time.Time // when the prefetch of each rollback package was suspended
 	offered  map[artifact.Digest]time.Time // when a pinned package was pushed again
 	shortage spaceShortage
 
@@ -211,7 +211,8 @@ func (k *Keeper) Want(w Wanted) {
 	k.wakeRun()
 }
 
-// onlyStored is the value of Ref.Plain for a package that is fetched but not unpacked. No file can have that name.
+// onlyStored is a sentinel for the file name in a Ref. It means that the package is to be downloaded but not unpacked. "/"
+// cannot clash with a real file name.
 const onlyStored = "/"
 
 func storedOnlyRef(r Ref) Ref { return Ref{Digest: r.Digest, URL: r.URL, Plain: onlyStored} }
@@ -232,7 +233,8 @@ func (k *Keeper) Get(run intent.Run) State {
 	return k.request(ref, "")
 }
 
-// Store is like Get, but does not unpack the package. It fails for a run without a package.
+// Store is like Get, but only downloads the package and does not unpack it. It fails if the app's run block names no
+// package.
 func (k *Keeper) Store(run intent.Run) State {
 	ref, ok, err := RefOf(run)
 	switch {
@@ -244,8 +246,8 @@ func (k *Keeper) Store(run intent.Run) State {
 	return k.request(storedOnlyRef(ref), "")
 }
 
-// Fetch starts fetching the package with the digest d without unpacking it, and returns its state. from is a host that has
-// the package.
+// Fetch starts downloading a package without unpacking it, and returns its state. sourceHost may name a host that is known
+// to have the package.
 func (k *Keeper) Fetch(d artifact.Digest, from string) State {
 	k.Offer(d)
 	if k.cfg.Store.Has(d) {
@@ -287,7 +289,7 @@ func (k *Keeper) wakeRun() {
 	}
 }
 
-// Run provides the wanted packages until ctx ends.
+// Run downloads and unpacks the packages that this host needs, and removes unused ones, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.jobs.Wait()
 	tick := time.NewTicker(k.cfg.Tend)
@@ -357,7 +359,7 @@ func (k *Keeper) hasPackage(ref Ref) bool {
 	return ok
 }
 
-// unpackedDir returns the directory that a package is unpacked to, and whether it is.
+// unpackedDir returns the directory with a package's unpacked files, or false if it has not been unpacked.
 func (k *Keeper) unpackedDir(ref Ref) (dir string, ok bool) {
 	if ref.Image {
 		return k.cfg.Store.Images.Dir(ref.Digest)

@@ -13,7 +13,7 @@ import (
 // Earlier is a package that only earlier versions of an app use, so only a user's rollback can need it.
 type Earlier struct {
 	Digest   artifact.Digest
-	Applied  uint64 // sort key of the app version; an image and its own layers have the same value
+	Applied  uint64 // orders app versions by age; packages of the same version have the same value
 	Previous bool   // a rollback to the previous version needs it
 }
 
@@ -40,8 +40,8 @@ func (k *Keeper) Offer(d artifact.Digest) {
 	}
 }
 
-// MakeRoom frees disk space until need bytes fit; it serves as artifact.Config.MakeRoom. It removes unused packages, then
-// unpacked files that nothing runs from, then the packages of earlier versions.
+// MakeRoom frees disk space until the given number of bytes fits. The artifact store calls it when a write lacks space. It
+// removes unused packages, then unpacked files that nothing runs from, then the packages of earlier versions.
 func (k *Keeper) MakeRoom(ctx context.Context, need int64) {
 	j, _ := ctx.Value(jobKey{}).(*fetchJob)
 	k.mu.Lock()
@@ -61,7 +61,8 @@ func (k *Keeper) MakeRoom(ctx context.Context, need int64) {
 	k.cfg.Short(true)
 }
 
-// freeUntilFits removes packages in the order that MakeRoom describes, and reports whether need bytes fit afterwards.
+// freeUntilFits evicts packages, the least valuable first, until the given number of bytes fits on the disk. It reports
+// whether it succeeded.
 func (k *Keeper) freeUntilFits(ctx context.Context, need int64) bool {
 	store, grace := k.cfg.Store, min(pushGrace, k.cfg.Grace)
 	if store.Lacks(need, false) > 0 { // another caller may have freed space meanwhile
@@ -93,9 +94,9 @@ func (k *Keeper) freeUntilFits(ctx context.Context, need int64) bool {
 	}
 }
 
-// countOldestToRemove returns how many of the oldest packages in earlier must be removed to free the missing bytes. It
-// removes the packages of a version together. It returns 0 if even all of them are not enough, so that no rollback is lost
-// in vain.
+// countOldestToRemove returns how many packages from the front of the list must be deleted to free the missing bytes. The
+// count never splits the packages of one app version. It is 0 if deleting them all would not be enough, because that would
+// give up rollbacks and gain nothing.
 func countOldestToRemove(earlier []Earlier, sizes map[artifact.Digest]int64, missing int64) int {
 	if missing <= 0 {
 		return 0
@@ -109,8 +110,8 @@ func countOldestToRemove(earlier []Earlier, sizes map[artifact.Digest]int64, mis
 	return 0
 }
 
-// Prune removes everything that MakeRoom could remove, however recently it was pushed. Unless all is set, the packages for a
-// rollback to the previous version stay. It returns the bytes that it has freed.
+// Prune deletes the packages that no current app version needs, even those uploaded just now, and returns the number of
+// bytes freed. It keeps the packages of each app's previous version for a rollback, unless includePrevious is true.
 func (k *Keeper) Prune(ctx context.Context, all bool) (int64, error) {
 	if err := k.lockRemoval(ctx); err != nil {
 		return 0, err
@@ -169,7 +170,8 @@ func (k *Keeper) removeUnpackedFiles(earlier []Earlier, grace time.Duration) err
 	return errors.Join(errs...)
 }
 
-// removeOldVersionPackages removes packages of earlier versions, and keeps them from being fetched as spares.
+// removeOldVersionPackages deletes packages of earlier app versions. It also suspends their prefetch, so that they are not
+// downloaded again at once.
 func (k *Keeper) removeOldVersionPackages(list []Earlier, grace time.Duration) error {
 	var errs []error
 	for _, e := range list {
@@ -189,8 +191,9 @@ func (k *Keeper) removeOldVersionPackages(list []Earlier, grace time.Duration) e
 	return errors.Join(errs...)
 }
 
-// isNeededNow reports whether this host needs the unpacked files of a package now, whatever the leader has said. If packed
-// is set, a need for the stored package itself counts too.
+// isNeededNow reports whether this host currently needs a package in unpacked form. It is a last check before a deletion,
+// because the leader's list of old packages may be stale. With includeArchive, needing only the downloaded archive counts
+// too.
 func (k *Keeper) isNeededNow(d artifact.Digest, grace time.Duration, packed bool) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -209,8 +212,8 @@ func (k *Keeper) logRemoveError(err error) {
 	}
 }
 
-// clearShortageIfOver ends the reported shortage of space once no job waits for space, and the refused write would now fit or was
-// not repeated for a while. It is called with mu held.
+// clearShortageIfOver withdraws the report that packages lack disk space. It does so when the write that failed would now
+// fit, or when the report has expired. The report stays while a required download is still blocked. The caller holds mu.
 func (k *Keeper) clearShortageIfOver() {
 	if k.shortage.until.IsZero() {
 		return
@@ -226,8 +229,8 @@ func (k *Keeper) clearShortageIfOver() {
 	}
 }
 
-// lowSpaceWindow is how long a call of FreeSpace keeps spare packages from being fetched. It is also the shortest time
-// between two removals for FreeSpace.
+// lowSpaceWindow is how long the disk counts as low on space after each such notification. During that time, packages are
+// not prefetched for rollbacks. It is also the minimum time between two cleanups.
 const lowSpaceWindow = 15 * time.Second
 
 // FreeSpace asks Run to remove unused packages, because the disk lacks this many bytes. It never blocks.
@@ -243,9 +246,9 @@ func (k *Keeper) FreeSpace(lacks int64) {
 	}
 }
 
-// freeSpaceForAppData frees up to the missing bytes for the data of apps: first unused packages, then those of earlier versions.
-// Unlike MakeRoom, it also removes packages if that frees only a part. The packages for a rollback to the previous version
-// stay.
+// freeSpaceForAppData evicts packages when app data runs short of disk space: first unused ones, then those of old app
+// versions. It frees what it can, even if that is less than requested. The packages of each app's previous version stay, for
+// a rollback.
 func (k *Keeper) freeSpaceForAppData(ctx context.Context, missing int64) {
 	if k.lockRemoval(ctx) != nil {
 		return

@@ -34,8 +34,8 @@ func (k *Keeper) saveUnusedDurations() {
 	}
 }
 
-// ages returns how long each package has been unused. It returns nil while the store is within its size limit, so that
-// nothing is written then.
+// ages returns how long each package has been unused, for saving to disk. While the store is within its size limit, these
+// times do not matter, so it returns nil to avoid needless writes.
 func (k *Keeper) ages() artifact.Ages {
 	if k.cfg.Store.Size() <= k.cfg.Bound {
 		return nil
@@ -71,8 +71,8 @@ func (k *Keeper) removeUnused(bound int64, grace time.Duration) {
 	k.logRemoveError(err)
 }
 
-// packagesToKeep returns the packages that are pinned or being fetched, and the unused ones that are within the grace
-// period. ok is false before the first Want.
+// packagesToKeep returns the packages that garbage collection must spare: those that are pinned or being fetched, and unused
+// ones still within the grace period. It returns false if the list of needed packages has not been set yet.
 func (k *Keeper) packagesToKeep(grace time.Duration) (pinned, fresh map[artifact.Digest]bool, ok bool) {
 	list := k.cfg.Store.List()
 	k.mu.Lock()

@@ -12,13 +12,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
-// executable is the binary of a live program, loaded and ready to run on this host.
+// executable is a user's program, loaded into a sandbox and ready to run. Such a "live program" computes app declarations
+// from the mesh's current state, for example to autoscale.
 type executable struct {
 	slots   chan struct{}
 	program *sandbox.Program
 
 	fake func(program, view []byte) ([]byte, error) // replaces the sandbox in tests; see Config.Run
-	text []byte                                     // the program's bytes; set only in tests, to pass to fake
+	text []byte                                     // the program's binary; kept only in tests, as input for the fake sandbox
 }
 
 // load reads the program from its package. ganglion apply packs a single file as the first entry of a gzipped tar.
@@ -40,7 +41,8 @@ func (e *executable) load(pkg io.Reader) error {
 	return err
 }
 
-// run runs the program once on a view, and parses its output. The error is worded as a statement about the program.
+// run executes the program once, with a snapshot of the mesh's state as its input, and parses its output. Error texts are
+// meant to follow the program's name, as in "its output is invalid".
 func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Output, error) {
 	select {
 	case e.slots <- struct{}{}:

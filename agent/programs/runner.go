@@ -1,5 +1,6 @@
-// Package programs runs the live programs of a mesh while this host is the leader. It collects the values that each program
-// reads, runs the program when they change, and commits the output that package live allows.
+// Package programs runs the mesh's live programs on the leader. A live program is a user-written controller, such as an
+// autoscaler: it reads a snapshot of the mesh and outputs app declarations. This package collects each program's inputs, and
+// reruns it when they change. It commits the output subject to the safety limits of the "live" package.
 package programs
 
 import (
@@ -49,7 +50,8 @@ type Reports interface {
 // maxConcurrentRuns is how many programs run at the same time.
 const maxConcurrentRuns = 2
 
-// Runner runs live programs. Its methods are safe for concurrent use, and return API errors.
+// Runner runs the users' controller programs, such as autoscalers, while this host is the leader. Its methods are safe for
+// concurrent use, and return API errors.
 type Runner struct {
 	cfg   Config
 	slots chan struct{} // semaphore that limits how many programs run at once
@@ -57,15 +59,16 @@ type Runner struct {
 	replaying sync.Mutex // one replay at a time, because each loads its program into memory
 
 	mu      sync.Mutex
-	workers map[string]*programWorker // keyed by the name of the program's set of apps; empty unless this host leads
+	workers map[string]*programWorker // keyed by the group of apps that each program manages; empty unless this host leads
 }
 
-// New returns a Runner that does nothing before Lead.
+// New returns a Runner. It stays idle until Runner.Lead is called.
 func New(cfg Config) *Runner {
 	return &Runner{cfg: cfg, slots: make(chan struct{}, maxConcurrentRuns), workers: map[string]*programWorker{}}
 }
 
-// Lead runs the live programs for one term as leader, which ends with ctx.
+// Lead keeps the users' controller programs running until ctx ends. The caller cancels ctx when this host stops being the
+// leader.
 func (r *Runner) Lead(ctx context.Context, node *consensus.Node) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -80,7 +83,8 @@ func (r *Runner) Lead(ctx context.Context, node *consensus.Node) {
 	r.syncWorkers(ctx, node, topology.New(), &running)
 }
 
-// syncWorkers starts a worker for each program that is not paused, and stops the other workers.
+// syncWorkers makes sure that each user program in the state has one worker goroutine. It stops the workers of programs that
+// were paused, deleted or applied again.
 func (r *Runner) syncWorkers(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,7 +113,7 @@ func (r *Runner) activeWorker(p topology.Program) *programWorker {
 	return nil
 }
 
-// Progress is the run state of a live program, which only the leader knows.
+// Progress is the runtime status of a user's controller program. It exists only in the leader's memory.
 type Progress struct {
 	Holds      []topology.Hold
 	Pending    string
@@ -118,7 +122,7 @@ type Progress struct {
 	Unenforced []string
 }
 
-// Progress returns the progress of a program. A paused one has none.
+// Progress returns the runtime status of a user's controller program, or the zero value if the program is paused.
 func (r *Runner) Progress(p topology.Program) Progress {
 	if w := r.activeWorker(p); w != nil {
 		return *w.progress.Load()
@@ -129,8 +133,8 @@ func (r *Runner) Progress(p topology.Program) Progress {
 	return startingProgress()
 }
 
-// Held reports for each live program whether a problem keeps its output from being applied. The key is the name of the
-// program's set of apps.
+// Held returns, for each of the users' controller programs, whether a problem keeps its output from being applied. The key
+// is the group of apps that the program manages.
 func (r *Runner) Held(state *topology.State) map[string]bool {
 	held := map[string]bool{}
 	for _, p := range state.Programs() {
@@ -143,8 +147,8 @@ func startingProgress() Progress {
 	return Progress{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: "it has not run yet"}}}
 }
 
-// Approve applies the held-back output of a program at once. by names the approving user, and pending is the value of
-// Progress.Pending that the user has seen. The approval fails if that value has changed since.
+// Approve applies a program's change that is waiting for a user's approval. The caller passes the ID of the pending change
+// that the user has reviewed. The approval fails if the program has proposed a different change since.
 func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by string) error {
 	w := r.activeWorker(p)
 	if w == nil {
@@ -161,7 +165,7 @@ func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by st
 	}
 }
 
-// Replay runs a program once on a view. It changes nothing.
+// Replay runs a user's program once on the given input and returns its output, without applying it.
 func (r *Runner) Replay(ctx context.Context, p topology.Program, view intent.ViewData) (intent.Output, error) {
 	r.replaying.Lock()
 	defer r.replaying.Unlock()
@@ -245,7 +249,7 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 	}
 	return live.View(live.Source{State: state, Obs: obs, Now: wall, Rights: rights, Vitals: func(host string) *intent.Vitals {
 		last := r.cfg.Reports.Of(host, now)
-		report, _ := last.LastKnown() // an old report will do, because the age of the vitals is checked below
+		report, _ := last.LastKnown() // an old report will do, because the age of its resource gauges is checked below
 		v := mesh.FresherVitals(mesh.VitalsOf(r.cfg.Mesh.Pool, host), report.Vitals, last.Age)
 		if v.AgeMS < 0 || v.AgeMS > staleVitals.Milliseconds() {
 			return nil
@@ -254,7 +258,8 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 	}})
 }
 
-// roundToTwoDecimals rounds a share to two decimals, so that noise in the vitals does not trigger a run of a program.
+// roundToTwoDecimals coarsens a utilization figure, such as 0.4237 of the CPU. User programs are rerun whenever their input
+// changes, and noise should not cause that.
 func roundToTwoDecimals(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
 
 // HasData returns a function that reports whether an app may have files on some host. That is so if a host has reported such
@@ -288,19 +293,19 @@ func (r *Runner) newCollector() *samples.Collector {
 	})
 }
 
-// permittedReads filters the values that a program asks for (its reads). It keeps those that hosts must measure and that the
-// given rights allow.
+// permittedReads selects which of a program's requested inputs to fetch from the hosts. It keeps only metrics, and only
+// those that the given rights allow the program to see.
 func permittedReads(reads []intent.Read, rights topology.Rights) []intent.Read {
 	return slices.DeleteFunc(slices.Clone(reads), func(r intent.Read) bool {
 		return !r.Measured() || rights.Scoped() && (r.Topic == intent.TopicSense || !rights.Covers(r.App))
 	})
 }
 
-// measureTimeout is how long Measure waits for values. A rate needs two readings, and a sense may not have had its first
-// reading yet.
+// measureTimeout is how long a dry run waits for metric values. A rate needs two samples, and a new sensor may not have
+// produced any yet.
 const measureTimeout = 3 * time.Second
 
-// Measure collects the values of some reads once, for a rehearsal (dry run) of a program.
+// Measure fetches the current values of the requested metrics from the hosts, for a dry run of a user's program.
 func (r *Runner) Measure(ctx context.Context, state *topology.State, reads []intent.Read, rights topology.Rights) []api.Measure {
 	collector, allowed := r.newCollector(), permittedReads(reads, rights)
 	for begun := time.Now(); ; {

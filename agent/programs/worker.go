@@ -23,29 +23,30 @@ import (
 )
 
 const (
-	// A worker compares the current view with the view of the last run every pollInterval. In a large mesh it waits
-	// pollPerHost for each host instead, if that is longer.
+	// pollInterval is how often a program's input is checked for changes. In a large mesh, the interval is pollPerHost
+	// multiplied by the number of hosts.
 	pollInterval = time.Second
 	pollPerHost  = 2 * time.Millisecond
 	// A program that fails runs again after firstRetry, and then after twice as long each time, up to maxRetry.
 	firstRetry = 2 * time.Second
 	maxRetry   = 30 * time.Second
-	// missingGrace is how long a value that a program reads may be missing before that counts as a trouble.
+	// missingGrace is how long an input of a user's program may be unavailable before that is reported as a problem.
 	missingGrace  = 15 * time.Second
 	commitTimeout = 5 * time.Second
 )
 
-// errFlips is the failure of a program that is not deterministic: two runs on the same view gave different output.
+// errFlips means that a user's program is not deterministic: two runs on the same input gave different output.
 var errFlips = errors.New("its output flips: two runs on the same view differ; take the time from now.Time, and use no random numbers")
 
-// approvalRequest is a user's request to apply a program's held-back output. A request with an empty pending field approves
-// nothing.
+// approvalRequest carries a user's approval of a change that a program has proposed. Ordinary polls use a request with an
+// empty changeID, which approves nothing.
 type approvalRequest struct {
 	pending, by string
 	done        chan error // capacity 1; receives the result of the approval
 }
 
-// programWorker runs one applied version of one live program, for at most one term as leader.
+// programWorker is the control loop of one user program: it reruns the program when its input changes, and applies the
+// output. It is discarded when the program is replaced or this host loses leadership.
 type programWorker struct {
 	set       string
 	applied   uint64
@@ -65,14 +66,14 @@ type programWorker struct {
 
 	runs               int
 	last               *live.Record   // the last good run
-	viewHash           string         // the hash of the last run's view
-	intents            intent.Intents // the last run's intents, pinned and normalized
-	missingSince       time.Time      // since when the program lacks values
+	viewHash           string         // hash of the last run's input
+	intents            intent.Intents // the declarations output by the last run, validated and with images pinned by digest
+	missingSince       time.Time      // when some input of the program became unavailable; zero if none is
 	scrapeFailingSince time.Time      // since when a scrape has failed
-	// firstRead holds when the wait for the first value of each measured input began. The time is zero once the input has
-	// had a value.
+	// firstRead maps each metric that the program uses to the time when the worker began to wait for its first sample. The
+	// time is reset to zero once a sample has arrived.
 	firstRead       map[intent.Read]time.Time
-	decidedRevision uint64 // state revision at which the whole output was already applied; 0 if unknown
+	decidedRevision uint64 // Raft revision at which nothing was left to apply, to skip rechecks; 0 if unknown
 
 	failure error // error of the last run; nil if it succeeded
 	retryAt time.Time
@@ -108,7 +109,8 @@ func (w *programWorker) run(ctx context.Context) {
 	}
 }
 
-// stepCatchingPanic runs step, and treats a panic as a failure of the program (S14).
+// stepCatchingPanic runs one iteration of the control loop. A panic does not crash the agent; it is shown as a failure of
+// the user's program.
 func (w *programWorker) stepCatchingPanic(ctx context.Context, request approvalRequest) (err error) {
 	bug := panics.Catch(func() { err = w.step(ctx, request) })
 	if bug == nil {
@@ -120,8 +122,9 @@ func (w *programWorker) stepCatchingPanic(ctx context.Context, request approvalR
 	return bug
 }
 
-// step runs the program if its view has changed, and commits the part of its output that may be applied. The error is only
-// for a user's approval, and says why that was not carried out.
+// step is one iteration of the control loop. It reruns the user's program if the input has changed, and commits as much of
+// the output as the safety limits allow. The returned error is the reply to the approval request. Failures of the program
+// itself go into its status.
 func (w *programWorker) step(ctx context.Context, request approvalRequest) error {
 	state := w.node.State()
 
@@ -187,11 +190,12 @@ func operatorOf(state *topology.State, p topology.Program) (api.Operator, error)
 	return api.Operator{}, fmt.Errorf("it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 }
 
-// maxRounds bounds how often one step runs the program. A run can ask for new values, which only the next run gets.
+// maxRounds limits how often a program is run in one iteration. A second run is needed when the first one asks for metrics
+// that have not been collected yet.
 const maxRounds = 2
 
-// evaluate collects the program's values and runs it if its view has changed, which updates w.last. It returns the reason
-// for each missing value.
+// evaluate collects the program's input, and reruns the program if that has changed. The output is stored in w.last. The
+// returned map says why each unavailable metric is missing.
 func (w *programWorker) evaluate(ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights) (why map[intent.Read]string, _ error) {
 	if w.failure != nil && time.Now().Before(w.retryAt) {
 		return nil, w.failure
@@ -278,9 +282,9 @@ func (w *programWorker) cachedImage(ctx context.Context, digest string) (im imag
 	return im, err
 }
 
-// inputAwaitingFirstValue returns an input of the program whose first measurements are still pending, so that the last run used a
-// fallback value. The caller then holds the output back; otherwise each new leader would briefly apply output based on the
-// fallback.
+// inputAwaitingFirstValue returns a metric that the program uses and whose first sample has not arrived yet. The program's
+// output then rests on a default value, and must not be applied. Otherwise every change of leader could, for example,
+// briefly scale an app down.
 func (w *programWorker) inputAwaitingFirstValue(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
 	state, before := w.node.State(), w.firstRead
 	ready := sync.OnceValue(func() map[string]bool {
@@ -311,7 +315,8 @@ func (w *programWorker) inputAwaitingFirstValue(obs topology.Observations, right
 	return read, found
 }
 
-// holdsForMissingValues returns a hold, which is a reason to hold the output back, for each value that the last run lacked.
+// holdsForMissingValues returns a status entry for each metric that the program needed but did not get. The entries show the
+// user why the program's output is not applied.
 func (w *programWorker) holdsForMissingValues(why map[intent.Read]string) (holds []topology.Hold) {
 	missing := w.last.Output.Missing
 	if len(missing) == 0 {
@@ -328,8 +333,8 @@ func (w *programWorker) holdsForMissingValues(why map[intent.Read]string) (holds
 	return holds
 }
 
-// addHoldIfScrapeFails adds a hold (a reason to hold the output back) if a scrape of metrics keeps failing. Otherwise the
-// failure would go unnoticed in a program that handles missing values itself, through their Known method.
+// addHoldIfScrapeFails adds an entry to the program's status if scraping its metrics keeps failing. Without it, the failure
+// would go unnoticed in a program that quietly tolerates missing values.
 func (w *programWorker) addHoldIfScrapeFails(holds []topology.Hold) []topology.Hold {
 	hold, fails := w.collector.FailedScrape()
 	if !fails {
@@ -344,7 +349,7 @@ func (w *programWorker) addHoldIfScrapeFails(holds []topology.Hold) []topology.H
 	return append(holds, hold)
 }
 
-// decideAndCommit lets the governor decide which part of the last output may be applied, and commits that part.
+// decideAndCommit checks the program's latest output against the safety limits, and commits the part that they allow.
 func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, request approvalRequest) (live.Verdict, error) {
 	state := w.node.State()
 	p, ok := state.Program(w.set)
@@ -386,7 +391,8 @@ type refusedError struct{ error }
 
 func (r *refusedError) Error() string { return "its output is refused: " + r.error.Error() }
 
-// checkAndCommit checks a program's change like a user's change, and commits it.
+// checkAndCommit commits the declarations that a program has generated. They must pass the same permission and validity
+// checks as those that a user applies by hand.
 func (w *programWorker) checkAndCommit(ctx context.Context, state *topology.State, op api.Operator, put topology.PutIntents) (err error) {
 	if err := w.runner.cfg.Permit(op, state, put.Intents); err != nil {
 		return &refusedError{err}
@@ -430,7 +436,8 @@ func (w *programWorker) commit(ctx context.Context, cmd topology.Command) error 
 	return err
 }
 
-// publish stores a verdict as the worker's Progress, and logs each kind of trouble when it begins.
+// publish updates the program's status, including any reasons why its output was not applied. It logs each problem when it
+// first appears.
 func (w *programWorker) publish(ctx context.Context, v live.Verdict) {
 	next := Progress{Holds: v.Holds, Pending: v.Pending, Runs: w.runs, Last: w.last}
 	if w.exe != nil {

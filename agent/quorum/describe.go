@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// describePlan returns the consequences of a recovery from before to after.
+// describePlan summarizes for the user what a quorum recovery changes, by comparing the mesh's state before and after it.
 func (r *Recoverer) describePlan(before, after *topology.State, c topology.QuorumRecovery) api.QuorumPlan {
 	plan := api.QuorumPlan{
 		Mesh: after.MeshName(), Host: r.cfg.Mesh.Self.Name, Lost: []string{}, Adopted: []topology.Adoption{}, Replaced: []topology.CopyKey{},

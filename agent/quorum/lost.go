@@ -68,7 +68,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 			}
 		}
 		if h.ID == "" {
-			// a more complete log may have the host
+			// This error is retryable: another survivor may yet turn up with a newer Raft log that does list the host.
 			errs[i] = incompleteSurveyError{refusalf("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())}
 			return
 		}

@@ -66,8 +66,8 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 		return api.QuorumPlan{}, refusalf("host %s answers: it is this host", m.Self.Name)
 	}
 	for late := time.Now().Add(m.Pace.Stretch(findSurvivorsTimeout)); ; {
-		// Wait for the lost hosts to fail before taking the survey. During the wait a leader without a majority steps down
-		// and copies change, which would make an earlier survey stale.
+		// Wait until gossip sees the lost hosts as down, and only then query the survivors. Answers collected earlier could
+		// go stale during the wait, as the old leader steps down and copies start or stop.
 		if err := r.awaitHostsDownInGossip(ctx, req.Lost); err != nil {
 			return api.QuorumPlan{}, err
 		}
@@ -90,10 +90,11 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	}
 }
 
-// incompleteSurveyError is a refusal that may not hold after a later survey, once more hosts answer.
+// incompleteSurveyError marks a recovery error as temporary: a retry may succeed once more of the surviving hosts have
+// answered.
 type incompleteSurveyError struct{ error }
 
-// recoverFromSurvey makes one attempt of Recover, with the answers of one survey.
+// recoverFromSurvey makes one attempt at a quorum recovery, based on the state that the surviving hosts have just reported.
 func (r *Recoverer) recoverFromSurvey(ctx context.Context, req api.QuorumRequest, by string, answers []surveyAnswer) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	best, node := hostWithNewestLog(answers), m.Raft.Node()
@@ -150,7 +151,8 @@ func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c
 	return r.describePlan(before, after, c), nil
 }
 
-// replaceLog merges the survey's answers into the state from this host's log, and restarts Raft with the result.
+// replaceLog restarts Raft with this host as the only voter. The new state is that of the local Raft log, updated with the
+// copies and data that the surviving hosts have reported.
 func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []surveyAnswer, planOnly bool) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	var term uint64

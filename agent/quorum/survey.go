@@ -22,7 +22,7 @@ const (
 	surveyPause          = time.Second           // pause between two surveys while surviving hosts are still missing
 )
 
-// Survey returns this host's answer to a recovery's survey: its copies, and the position of its Raft log.
+// Survey returns what a quorum recovery needs to know about this host: its copies, and the position of its Raft log.
 func (r *Recoverer) Survey() (api.Survey, error) {
 	self := r.cfg.Mesh.Self
 	s := api.Survey{Survivor: r.cfg.Local()}
@@ -38,7 +38,7 @@ func (r *Recoverer) Survey() (api.Survey, error) {
 	return s, err
 }
 
-// surveyAnswer is a host's answer to the survey, with the host's mesh address.
+// surveyAnswer is the state that one surviving host reports for a quorum recovery, with that host's mesh address.
 type surveyAnswer struct {
 	api.Survey
 	addr string
@@ -117,7 +117,9 @@ func forEachInParallel(n int, do func(int)) {
 // equal ones it returns the first.
 func hostWithNewestLog(answers []surveyAnswer) surveyAnswer {
 	end := func(a surveyAnswer) uint64 {
-		if a.Leads { // a leader's log is the longest, even if it has grown since the leader answered
+		// Always prefer a leader. A follower that answered a moment later could show a higher index, but the leader has
+		// those entries too.
+		if a.Leads {
 			return math.MaxUint64
 		}
 		return a.LogEnd

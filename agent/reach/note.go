@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Notes describes the closed ports by host, with one sentence for each remedy. number returns
-// the number of a host's port.
+// Notes turns findings about blocked ports into warnings for the user, keyed by host. Findings with the same remedy share
+// one sentence. The callback looks up the number of a host's port.
 func Notes(findings []Finding, number func(host string, p Port) int) map[string][]string {
 	notes := map[string][]string{}
 	for len(findings) > 0 {
@@ -76,8 +76,8 @@ func portText(list []Finding, portNumber func(string, Port) int) (text, it strin
 	return "ports " + strings.Join(parts, ", "), "them"
 }
 
-// PathNotes describes the broken paths in the hosts' reports, keyed by path. If a reporting host is unreachable itself, the
-// failures that it sees are taken as its own fault and left out. linkPort is the UDP port of the overlay link.
+// PathNotes returns a warning for each destination that some hosts cannot reach. It ignores complaints from a host that is
+// itself cut off, because the fault is then on that host's side. tunnelPort is the UDP port of the overlay network.
 func (q Inquiry) PathNotes(reports map[string][]PathReport, linkPort int) map[Path]string {
 	from := map[Path][]string{}
 	for _, witness := range slices.Sorted(maps.Keys(reports)) {
@@ -85,7 +85,8 @@ func (q Inquiry) PathNotes(reports map[string][]PathReport, linkPort int) map[Pa
 			return slices.ContainsFunc(reports[witness], func(r PathReport) bool { return r.Path == p && r.Broken() })
 		}
 		for _, r := range reports[witness] {
-			// A fault of a whole host or link explains the faults of the narrower paths within it.
+			// Report only the broadest failure. For example, if a host is unreachable, do not also warn about its tunnel and
+			// each of its ports.
 			explained := r.Port.IsValid() && broken(r.Whole()) || r.Link && broken(Path{Host: r.Host})
 			ownFault := q.OfPath(Path{Host: witness, Link: r.Link}) == Unreachable && q.OfPath(r.Whole()) != Unreachable
 			if r.Broken() && !explained && !ownFault {

@@ -13,11 +13,12 @@ import (
 type Path struct {
 	Host string `json:"host"`
 	Link bool   `json:"link,omitempty"` // true: via the tunnel for copies with their own network; false: to the host's address
-	// Port narrows the path to one port of a copy, because a firewall may block a single port.
+	// Port is set if the destination is a single port of a copy rather than the whole host. A firewall may block just one
+	// port.
 	Port netip.AddrPort `json:"port,omitzero"`
 }
 
-// Whole returns p without its port: the path to all copies of the same host and network.
+// Whole returns p with its Port cleared, so that it refers to the destination host as a whole.
 func (p Path) Whole() Path { return Path{Host: p.Host, Link: p.Link} }
 
 // Compare orders paths by host.
@@ -40,7 +41,7 @@ const (
 	PathDoubted   PathState = "doubted"   // one probe has got no answer
 	PathSilent    PathState = "silent"    // two consecutive probes have got no answer
 	PathReturning PathState = "returning" // the path answers again, but has not done so for long enough
-	PathFlapping  PathState = "flapping"  // like PathReturning, after repeated outages
+	PathFlapping  PathState = "flapping"  // the path has just begun to answer again, after several outages in a row
 )
 
 // Fails reports whether the path has just failed a probe, or keeps failing.
@@ -59,14 +60,15 @@ func (r PathReport) Broken() bool {
 }
 
 const (
-	// MaxPaths bounds the number of paths that a host monitors. With more faults than that, the host itself is cut off.
+	// MaxPaths limits how many failing destinations a host keeps probing. If even more fail, the problem is most likely the
+	// host's own connection.
 	MaxPaths = 64
 
 	probeEvery   = 2 * time.Second // interval between the starts of two probes of one path
 	silentMisses = 2
 
-	// A path that answers again stays out of use for firstHold. That time doubles with each outage that begins within
-	// relapseWithin of the end of the previous one.
+	// These constants damp a flapping network path. After it recovers, the path is avoided for 10 seconds. If it fails again
+	// within a minute of returning to use, that time doubles, up to 80 seconds.
 	firstHold       = 10 * time.Second
 	longestHold     = 80 * time.Second
 	relapseWithin   = time.Minute
@@ -130,8 +132,8 @@ func (b *Paths) Doubt(p Path) {
 	}
 }
 
-// Ask schedules a probe of a path at the leader's request. Unlike Paths.Doubt, it makes the host report the path even if it
-// works.
+// Ask schedules a probe of the given destination because the leader wants a second opinion on it. Normally only failures are
+// reported, but this result is reported even if the probe succeeds.
 func (b *Paths) Ask(p Path, now time.Time) {
 	r := b.recordFor(p)
 	if r == nil {
@@ -191,8 +193,8 @@ func (b *Paths) Note(p Path, answered bool, now time.Time) {
 	}
 }
 
-// Forget drops the paths that no longer need a record, and those for which the callback gone returns true. The callback's
-// second argument is true if the leader has recently asked about the path.
+// Forget stops tracking the paths that have been healthy for a while. It also drops those that the callback declares
+// obsolete. The callback's second argument is true if the leader has recently requested a probe of the path.
 func (b *Paths) Forget(now time.Time, gone func(p Path, asked bool) bool) {
 	maps.DeleteFunc(b.records, func(p Path, r *pathRecord) bool {
 		asked := now.Sub(r.asked) < leaderRequestTTL
@@ -204,7 +206,8 @@ func (b *Paths) Forget(now time.Time, gone func(p Path, asked bool) bool) {
 // Len returns the number of paths that have a record.
 func (b *Paths) Len() int { return len(b.records) }
 
-// Reports returns the paths that are not open, and those that the leader has asked about, in order.
+// Reports returns the path states to send to the leader, sorted by host. It includes the paths that are failing or
+// recovering, and healthy ones whose probe the leader has requested.
 func (b *Paths) Reports(now time.Time) (list []PathReport) {
 	for p, r := range b.records {
 		state := r.state(now)

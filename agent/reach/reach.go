@@ -42,7 +42,7 @@ type Try struct {
 
 const (
 	probedNeighbours = 3 // number of hosts that each host probes
-	probedServers    = 4 // number of NATS servers that each server probes, which is all the others
+	probedServers    = 4 // each NATS server probes all the others; a mesh has at most five
 )
 
 // Ring decides which host probes which. Each host probes its successors in an order that all hosts share, and each NATS
@@ -62,7 +62,8 @@ func newHostCircle(list []Host) hostCircle {
 	return c
 }
 
-// neighboursOf returns up to n hosts that follow name in the circle, or with step -1 those before it.
+// neighboursOf returns up to n hosts next to the named one, wrapping around the end of the list. The direction is 1 for its
+// successors and -1 for its predecessors.
 func (c hostCircle) neighboursOf(name string, n, step int) []Host {
 	at, ok := c.at[name]
 	if !ok {
@@ -159,7 +160,8 @@ type Book struct {
 	round time.Time // when the ports that have answered are next probed, all at once
 }
 
-// nextProbeRoundTime returns when the ports that answer are probed again. They all share one wake-up.
+// nextProbeRoundTime returns when the open ports are next probed. They are all probed at the same time, so that an idle
+// agent wakes up less often.
 func (b *Book) nextProbeRoundTime(now time.Time) time.Time {
 	if !now.Add(batchWindow).Before(b.round) {
 		b.round = now.Add(probeInterval)
@@ -180,8 +182,8 @@ func (r probeRecord) isClosed(p Port) bool {
 	return r.failed >= missLimit
 }
 
-// Due returns the probes in list that are due, and forgets those that are not in list. A returned probe counts as under way,
-// and is not due again until Note records its answer.
+// Due returns which of the given targets should be probed now, and forgets all targets that are not given. The caller must
+// run those probes and pass each result to Book.Note.
 func (b *Book) Due(list []Try, now time.Time) []Try {
 	kept := make(map[Try]probeRecord, len(list))
 	var due []Try
@@ -224,7 +226,7 @@ func (b *Book) Note(t Try, ok bool, now time.Time) (changed, missed bool) {
 	return r.isClosed(t.Port) != before.isClosed(t.Port) || r.known != before.known, r.isClosed(t.Port)
 }
 
-// Doubt makes all ports that have answered due for a probe at once. It is called after a failure elsewhere.
+// Doubt schedules an immediate probe of every port that is believed to be open. Call it when other traffic has failed.
 func (b *Book) Doubt(now time.Time) {
 	for t, r := range b.tries {
 		if r.failed == 0 && r.next.After(now) {
@@ -234,14 +236,14 @@ func (b *Book) Doubt(now time.Time) {
 	}
 }
 
-// Result holds the outcome of one host's port probes. A port in neither list has answered.
+// Result holds the outcome of one host's port probes. It lists only the exceptions: all other probed ports are open.
 type Result struct {
 	Missed  []Try `json:"missed,omitempty"`  // ports that do not answer
 	Untried []Try `json:"untried,omitempty"` // ports whose state is not known yet
 	Deaf    bool  `json:"deaf,omitempty"`    // this host receives no gossip by UDP
 }
 
-// Result returns the findings, in a fixed order.
+// Result returns the ports that were found closed and those whose state is still unknown, each sorted by host.
 func (b *Book) Result() Result {
 	var res Result
 	for t, r := range b.tries {

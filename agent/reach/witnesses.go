@@ -9,7 +9,8 @@ import (
 // Verdict says whether other hosts can connect to a host.
 type Verdict string
 
-// The verdicts. They are part of the leader's answer to a report.
+// These values say whether other hosts can connect to a host. The leader sends one in its reply to each of that host's
+// reports.
 const (
 	Undecided   Verdict = "undecided" // the probes by other hosts have given no clear result yet
 	Reachable   Verdict = "reachable"
@@ -34,19 +35,21 @@ type Presence int
 
 // The values of Presence.
 const (
-	Gone     Presence = iota // the host has long been silent, so no other host is asked to probe it
+	Gone     Presence = iota // the host has not reported for so long that probing it is pointless
 	Unsteady                 // the host is silent or has just returned, so a probe may have failed because it was down
 	Present
 )
 
-// Inquiry is the leader's assessment of the suspect paths in a mesh. It is immutable.
+// Inquiry is the leader's conclusion from the connection failures that hosts have reported: which hosts are unreachable, and
+// which further probes are needed. It is immutable.
 type Inquiry struct {
 	Probes   map[string][]Path // the paths that each host should probe
-	verdicts map[Path]Verdict  // verdict on each path that some host suspects
+	verdicts map[Path]Verdict  // reachability of each destination for which some host has reported a failure
 }
 
-// Inquire gives a verdict on each path to a whole host that some witness suspects, and chooses further witnesses to probe
-// it. witnesses is sorted by name, and reports holds the paths that each has reported.
+// Inquire decides which hosts are unreachable. When one host reports that it cannot connect to another, a few hosts are
+// chosen to probe that destination too, and their results decide. Failures of single ports are ignored. The candidates for
+// probing must be sorted by name, and the reports are keyed by their sender.
 func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func(host string) Presence) Inquiry {
 	states := map[Path]map[string]PathState{} // state of each path, by the host that probed it
 	doubted := map[Path]bool{}
@@ -71,7 +74,9 @@ func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func
 		q.verdicts[p] = pathVerdict(asked, states[p], presence(p.Host))
 		for _, witness := range asked {
 			q.addProbe(witness, p)
-			if states[p][witness].Fails() { // the planner must know whether the host still reaches the others
+			// Probe the reverse direction too. The planner must know whether the unreachable host can still make outgoing
+			// connections.
+			if states[p][witness].Fails() {
 				q.addProbe(p.Host, Path{Host: witness, Link: p.Link})
 			}
 		}
@@ -85,8 +90,8 @@ func (q Inquiry) addProbe(host string, p Path) {
 	}
 }
 
-// witnessesOf chooses the hosts that should probe path p. It takes those that follow the path's host in the given list,
-// which is sorted by name, and wraps around at the end.
+// witnessesOf chooses the hosts that should probe a destination. It takes the next few after the destination host in name
+// order, wrapping around at the end. The list must be sorted by name.
 func witnessesOf(p Path, all []Witness) (names []string) {
 	first, _ := slices.BinarySearchFunc(all, p.Host, func(w Witness, name string) int { return strings.Compare(w.Name, name) })
 	for i := 0; i < len(all) && len(names) < mostWitnesses; i++ {
@@ -97,8 +102,8 @@ func witnessesOf(p Path, all []Witness) (names []string) {
 	return names
 }
 
-// pathVerdict returns the verdict on one path from the states that the witnesses report. states may also hold hosts that were
-// not asked.
+// pathVerdict decides whether a destination is reachable, from the probe results of other hosts. A successful probe by any
+// host proves that it is. It is declared unreachable only after all the chosen probers have answered.
 func pathVerdict(asked []string, states map[string]PathState, presence Presence) Verdict {
 	count := map[PathState]int{}
 	for _, state := range states {
@@ -119,7 +124,8 @@ func pathVerdict(asked []string, states map[string]PathState, presence Presence)
 	return Undecided
 }
 
-// OfPath returns the verdict on a path to a whole host. A path that nobody suspects is Reachable.
+// OfPath returns whether a destination host can be reached by one route, direct or tunnelled. The result is Reachable if no
+// failure has been reported. The path must not name a port.
 func (q Inquiry) OfPath(p Path) Verdict {
 	if verdict, doubted := q.verdicts[p]; doubted {
 		return verdict
@@ -127,7 +133,8 @@ func (q Inquiry) OfPath(p Path) Verdict {
 	return Reachable
 }
 
-// OfHost returns the worse of the verdicts on a host's direct path and its path through the overlay link.
+// OfHost returns whether other hosts can reach a host. It counts as reachable only if both its own address and its overlay
+// network tunnel work.
 func (q Inquiry) OfHost(host string) Verdict {
 	direct, link := q.OfPath(Path{Host: host}), q.OfPath(Path{Host: host, Link: true})
 	if direct == Reachable || link == Unreachable {

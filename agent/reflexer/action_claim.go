@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// AddressesFile is the name of the file in Dir that lists the IP addresses that reflexes have claimed.
+	// AddressesFile is the name of the state file that lists the floating IP addresses that this host has taken over.
 	AddressesFile = "addresses.json"
-	// addressRecheck is how often the claims are checked when nothing triggers a check.
+	// addressRecheck is how often this host checks whether it still needs the floating IP addresses that it holds.
 	addressRecheck = 5 * time.Second
 )
 
@@ -31,7 +31,8 @@ func CheckAddresses(list map[string]string) error {
 	return hostconfig.Named("reflex_addresses", hostconfig.CheckAddresses(list))
 }
 
-// addressClaims moves IP addresses to this host for claim actions, and releases them when the rule's incident ends.
+// addressClaims implements the "claim" action of reflex rules. It moves a floating IP address to this host when a rule
+// fires, and releases the address when the rule's condition clears.
 type addressClaims struct {
 	self        *mesh.Self
 	assignments mesh.Assignments
@@ -42,7 +43,7 @@ type addressClaims struct {
 	log         *slog.Logger
 
 	source    hostconfig.Source
-	networks  map[string]string // networks in which reflexes may claim addresses, each with its interface
+	networks  map[string]string // the subnets in which rules may take over IP addresses, mapped to interface names
 	changed   func()            // called when the addresses that this host wants or holds have changed
 	startedAt reflexes.Boot     // when the agent started
 	wake      chan struct{}     // cap 1: a claim may have ended
@@ -64,7 +65,8 @@ func (c *addressClaims) addressDevice(addr netip.Addr) (string, error) {
 	return device, nil
 }
 
-// checkRuleStep returns why reflexes may not claim the address on this host, or nil.
+// checkRuleStep returns an error if this host's configuration does not allow a rule to take over the IP address that the
+// step names.
 func (c *addressClaims) checkRuleStep(_ *reflexes.Rule, step *reflexes.Rung) error {
 	return c.checkClaim(step.Do)
 }
@@ -78,7 +80,7 @@ func (c *addressClaims) checkClaim(do intent.Action) error {
 	return err
 }
 
-// open resumes the claims of an earlier run of the agent.
+// open loads the state file, so that this host keeps the floating IP addresses that it held before the agent restarted.
 func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 	if kernel == nil {
 		kernel = vip.Kernel{}
@@ -113,13 +115,13 @@ func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 	return nil
 }
 
-// checkSoon makes run check the claims without waiting for its timer. It never blocks.
+// checkSoon triggers an immediate check for floating IP addresses that are no longer needed. It never blocks.
 func (c *addressClaims) checkSoon() {
 	wakeup.Send(c.wake)
 }
 
-// leaseState reports whether this host holds the lease of the IP address that a firing would claim, whether it is asking for
-// the lease, and otherwise why it has none.
+// leaseState returns the state of the lease on the floating IP address that a triggered rule wants: whether this host holds
+// it, or has requested it. If the host lacks the lease, the string says why.
 func (c *addressClaims) leaseState(f reflexes.Firing) (leased, asking bool, why string) {
 	a, err := f.Rung.Do.Address()
 	if err != nil {
@@ -128,14 +130,15 @@ func (c *addressClaims) leaseState(f reflexes.Firing) (leased, asking bool, why 
 	return c.addresses.May(addresses.Owner{Rule: f.Rule, Target: f.Target}, a.Addr())
 }
 
-// requestLease asks for the lease of a firing's IP address. It is called when only that lease holds the action back.
+// requestLease asks the leader for the lease on the floating IP address that a triggered rule wants. It is called once all
+// other safety checks have passed.
 func (c *addressClaims) requestLease(f reflexes.Firing) {
 	if a, err := f.Rung.Do.Address(); err == nil {
 		c.addresses.Want(addresses.Owner{Rule: f.Rule, Target: f.Target}, a)
 	}
 }
 
-// claim moves an IP address to this host for the duration of the rule's incident.
+// claim moves a floating IP address to this host. The address stays until the rule's condition clears.
 func (c *addressClaims) claim(_ context.Context, o Order) (output string, err error) {
 	if err := c.checkClaim(o.Do); err != nil {
 		return "", err
@@ -148,12 +151,13 @@ func (c *addressClaims) claim(_ context.Context, o Order) (output string, err er
 	if err != nil {
 		return "", err
 	}
-	defer c.checkSoon() // the incident may have ended meanwhile
+	defer c.checkSoon() // the rule's condition may have cleared meanwhile
 	return c.addresses.Claim(addresses.Owner{Rule: o.Rule, Target: o.Target}, a)
 }
 
-// run maintains and ends claims until ctx ends. The addresses stay configured when the agent stops: the next agent resumes
-// the claims, or the kernel removes the addresses.
+// run keeps this host's floating IP addresses configured and releases those that are no longer needed, until ctx ends.
+// Stopping the agent does not release them, so that a restart drops no traffic. If the agent stays down, the kernel removes
+// them when their leases expire.
 func (c *addressClaims) run(ctx context.Context) {
 	var looked time.Time
 	for {
@@ -179,7 +183,8 @@ func (c *addressClaims) run(ctx context.Context) {
 	}
 }
 
-// reconcile ends the claims that no rule needs any longer, and notifies the rules that have lost their address.
+// reconcile releases the floating IP addresses that no rule needs any longer. If a rule has fired but this host does not
+// hold its address, reconcile notifies the rule engine of that.
 func (c *addressClaims) reconcile(ctx context.Context) {
 	list, known := c.rules.ruleStates(ctx)
 	if !known {
@@ -196,13 +201,14 @@ func (c *addressClaims) reconcile(ctx context.Context) {
 	justStarted := c.self.Uptime()-c.startedAt < unseenTargetGrace
 	c.addresses.Retain(func(o addresses.Owner) bool {
 		wanted, there := active[ruleTarget{o.Rule, o.Target}]
-		// Keep an address while its incident is open. Also keep it during a freeze, and just after the agent's start, when
-		// the rule's target may not have been seen yet.
+		// Keep an address while the condition of its rule has not cleared. Also keep it during a freeze, and just after the
+		// agent has started, when the rule may not have been evaluated yet.
 		return rules[o.Rule] && (wanted || !there && justStarted || checkNotFrozen(c.freeze, appOf(o.Target), false) != nil)
 	})
 }
 
-// describe describes the addresses that a rule holds for a target.
+// describe returns a status line for each floating IP address that this host holds because the given rule fired on the given
+// target.
 func (c *addressClaims) describe(rule string, target reflexes.Target) (out []string) {
 	for _, h := range c.addresses.Of(addresses.Owner{Rule: rule, Target: target}) {
 		out = append(out, h.String())

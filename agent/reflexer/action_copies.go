@@ -30,13 +30,14 @@ type copyActions struct {
 // copyAction performs an action on one copy. It must call precheck just before it changes anything, and stop if that fails.
 type copyAction func(ctx context.Context, id workload.CopyID, o Order, precheck func() error) error
 
-// forEachCopy turns a copyAction into an action that applies it to every local copy that the order targets.
+// forEachCopy adapts an action on a single copy, so that it can also be aimed at a whole app. It then runs on each of the
+// app's local copies.
 func (c *copyActions) forEachCopy(do copyAction) func(context.Context, Order) (string, error) {
 	return func(ctx context.Context, o Order) (string, error) { return c.actOnCopies(ctx, o, do) }
 }
 
-// actOnCopies applies an action to the order's local copies, always through their supervisors. It begins with unready
-// copies, and disrupts a ready copy only within the disruption budget.
+// actOnCopies applies an action to the targeted copies on this host, one after another, through their supervisors. It begins
+// with unready copies, and disrupts a ready copy only within the disruption budget.
 func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (output string, err error) {
 	ids := unreadyFirst(c.copies, localCopiesOf(c.copies, o.On))
 	if len(ids) == 0 {
@@ -50,7 +51,9 @@ func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (
 		}
 		switch {
 		case err != nil && i > 0 && errors.Is(err, ErrNotDone):
-			return fmt.Sprintf("%s is left as it is: %s", id, err), nil // not an error, because the action has already changed the earlier copies
+			// Report a partial success. ErrNotDone would claim that nothing happened, but earlier iterations have already
+			// acted on other copies.
+			return fmt.Sprintf("%s is left as it is: %s", id, err), nil
 		case err != nil:
 			return "", fmt.Errorf("%s %s: %w", o.Do.Op, id, err)
 		}
@@ -58,8 +61,8 @@ func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (
 	return "", nil
 }
 
-// actOnCopy applies an action to one copy. An action that stops processes first needs the disruption budget, and a permit of
-// the leader if the app has update.min_ready.
+// actOnCopy applies an action to one copy. If the action would stop the copy, it must fit into the app's disruption budget.
+// For an app with update.min_ready, the leader must also agree.
 func (c *copyActions) actOnCopy(ctx context.Context, id workload.CopyID, o Order, do copyAction) error {
 	var permitted time.Time
 	if stopsProcesses(o.Do.Op, o.Revives) {
@@ -129,8 +132,8 @@ func (c *copyActions) awaitReady(ctx context.Context, id workload.CopyID) error 
 	return nil
 }
 
-// awaitReportedReadiness waits up to readyTimeout until a copy's reported readiness equals ready. It reports whether that
-// happened.
+// awaitReportedReadiness waits until a copy has become ready or unready, as requested. It returns false if that does not
+// happen within readyTimeout.
 func (c *copyActions) awaitReportedReadiness(ctx context.Context, id workload.CopyID, ready bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// maxConcurrentHooks is how many hook commands run on a host at a time. A further hook waits up to hookQueueTimeout and
-	// is then held back, because its incident may be over.
+	// maxConcurrentHooks limits how many hook commands run on a host at once. A hook that has waited hookQueueTimeout for
+	// its turn is skipped, because the problem that triggered it may be over by then.
 	maxConcurrentHooks = 4
 	hookQueueTimeout   = 30 * time.Second
 	// hookOutputLimit is how many bytes at the end of a hook's output are kept.
@@ -35,7 +35,7 @@ func runDisabledError(source hostconfig.Source) error {
 	return errors.New("this host runs no commands of reflexes: allow_run is off; " + source.Advice("*", "allow_run", "true"))
 }
 
-// hookRunner runs the commands of run actions.
+// hookRunner implements the "run" action of reflex rules, which executes a user-defined command (a hook).
 type hookRunner struct {
 	self     *mesh.Self
 	freeze   Freeze
@@ -61,7 +61,7 @@ func (r *hookRunner) checkCommand(do intent.Action) error {
 	return nil
 }
 
-// run runs the command of a run action and returns its output. The action's record is already on disk.
+// run executes a rule's hook command and returns its output. The caller has already logged the start of the action to disk.
 func (r *hookRunner) run(ctx context.Context, o Order) (output string, err error) {
 	if err := r.checkCommand(o.Do); err != nil {
 		return "", err
@@ -80,7 +80,8 @@ func (r *hookRunner) run(ctx context.Context, o Order) (output string, err error
 		return "", notDoneError{ctx.Err()}
 	}
 
-	// The wait for a slot may have been long, so the freeze is checked and the permit requested only now.
+	// Check for "ganglion freeze" and ask for the leader's permission only now. Earlier answers could have gone stale while
+	// the hook was queued.
 	if err = checkNotFrozen(r.freeze, appOf(o.On), false); err == nil && o.Class == reflexes.ClassB {
 		err = r.requests.permitActionOnThisHost(ctx, o)
 	}

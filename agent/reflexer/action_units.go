@@ -33,8 +33,9 @@ type systemdUnitActions struct {
 	source  hostconfig.Source
 }
 
-// checkUnitAction returns why a reflex may not apply an action to a systemd unit of this host, or nil. If the action names
-// the unit explicitly, the unit must be in local_repairs.
+// checkUnitAction returns an error unless this host allows rules to apply the action to a systemd unit. Units in the setting
+// local_repairs are always allowed. Those in reflex_units are allowed only as the unit that the rule watches, not as an
+// argument of the action.
 func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string) error {
 	op, list := do.Op, fmt.Sprintf("[%q]", unit)
 	switch _, named := do.Unit(); {
@@ -65,8 +66,8 @@ func (u *systemdUnitActions) checkThrottle(r *reflexes.Rule, step *reflexes.Rung
 	return checkThrottle(step.Do, systemd.CanThrottle) // units always use systemd, whichever driver runs the copies
 }
 
-// withPermit wraps an action on a systemd unit, so that it runs only if this host's configuration allows it. Unless it is a
-// local repair, it also needs the leader's permit.
+// withPermit adds authorization to an action on a systemd unit. This host's configuration must allow the action. The leader
+// must agree too, unless the unit is listed in the setting local_repairs.
 func (u *systemdUnitActions) withPermit(do func(context.Context, Order) error) func(context.Context, Order) (string, error) {
 	return func(ctx context.Context, o Order) (string, error) {
 		if err := u.checkUnitAction(o.Do, o.On.Name); err != nil {

@@ -14,7 +14,8 @@ import (
 
 // action is one operation that a rule can order.
 type action struct {
-	// check returns why this host cannot perform a rule's step, or nil. A nil check means that every host can.
+	// check is an optional precondition. It returns an error if this host is unable or not allowed to perform the given step
+	// of a rule.
 	check func(*reflexes.Rule, *reflexes.Rung) error
 	// do performs the action and returns its output.
 	do func(context.Context, Order) (output string, err error)
@@ -28,8 +29,8 @@ type actionKey struct {
 	onUnit bool
 }
 
-// actionTable returns the implementation of every action. Emit and webhook have no entry, because outcomeRecorder sends them
-// with the step's event. Cordon has none either, because the loop reports it as a state.
+// actionTable maps each action name to its implementation. Three actions are handled elsewhere: outcomeRecorder implements
+// "emit" and "webhook", and the rule engine's loop implements "cordon".
 func actionTable(c *copyActions, u *systemdUnitActions, h *hookRunner, a *addressClaims, l *leaderRequests) map[actionKey]action {
 	return map[actionKey]action{
 		{op: "restart"}:  {do: c.forEachCopy(c.restart)},
@@ -49,7 +50,7 @@ func actionTable(c *copyActions, u *systemdUnitActions, h *hookRunner, a *addres
 	}
 }
 
-// actionRunner checks the safeguards of a firing and performs its action.
+// actionRunner runs the safety checks for a rule that has triggered, and performs the rule's action.
 type actionRunner struct {
 	self    *mesh.Self
 	copies  Copies
@@ -87,8 +88,8 @@ func (x *actionRunner) checkRule(r *reflexes.Rule) error {
 	return nil
 }
 
-// authorityFor collects the current state of the safeguards (freeze, budget, failure gate, lease) that the engine needs to
-// permit a firing.
+// authorityFor gathers what the rule engine needs to decide whether a triggered rule may act. Examples are whether the mesh
+// is frozen, whether the app can spare a copy, and whether the leader is reachable.
 func (x *actionRunner) authorityFor(f reflexes.Firing) reflexes.Authority {
 	app := appOf(f.On)
 	if f.Rung.Leased() {
@@ -97,7 +98,7 @@ func (x *actionRunner) authorityFor(f reflexes.Firing) reflexes.Authority {
 	frozen, hard := x.freeze.View().Holds(app)
 	a := reflexes.Authority{Frozen: frozen, Hard: hard}
 	if f.Class == reflexes.ClassTell || f.Rung.Revives() {
-		return a // skip the remaining lookups, so that an exited copy is restarted without delay
+		return a // the checks below do not apply to notifications, or to restarting an exited copy
 	}
 
 	// A rule's own target is always on this host. If the action is aimed at another app, that app may have no copy here.
@@ -114,12 +115,14 @@ func (x *actionRunner) authorityFor(f reflexes.Firing) reflexes.Authority {
 		version := reflexes.Version{Rule: f.Rule, Stage: f.Stage}
 		a.Staged = x.staging.whyNotInForce(version)
 		if a.Repair = x.repairs.includesAction(f.Rung.Do, f.On); a.Repair && a.Staged == "" && !f.Dry && !f.Held && !frozen {
-			x.staging.noteLocalRepair(version) // report it early, so that the leader hears of it while this host waits for its turn
+			// Tell the leader now that this rule version is about to act. Hosts take turns to act on one rule, and the
+			// report can travel during that wait.
+			x.staging.noteLocalRepair(version)
 		}
 		done := x.find(f.Rung.Do.Op, false).alreadyDone
 		a.GateShut, a.Needless = x.gate.blocksMeshWideActions(time.Now()), done != nil && done(f.On)
-		// A host that is cut off from the leader does not ask for a permit. The request would be recorded as an action,
-		// whose result would be unknown if the agent died during the wait.
+		// Without contact to the leader, deny the action here and do not attempt it. An attempt is logged to disk before it
+		// asks for the leader's permission. A crash during that futile wait would leave an action with an unknown result.
 		if a.Permitted = x.router.Contact.Holds(); !a.Permitted {
 			a.Lacks = "no leader receives the reports of this host"
 		}
@@ -165,8 +168,9 @@ func appOf(t reflexes.Target) string {
 	return app
 }
 
-// checkNotFrozen returns a notDoneError if a freeze (S8) forbids the action. The freeze is checked a second time because a
-// permitted action may have waited for other actions on its copy.
+// checkNotFrozen returns a notDoneError if "ganglion freeze" forbids automatic actions on the app. Call it just before
+// acting, because a freeze may have begun while the action was queued. Restarting an exited copy is forbidden only by a hard
+// freeze.
 func checkNotFrozen(f Freeze, app string, revives bool) error {
 	if frozen, hard := f.View().Holds(app); frozen && (hard || !revives) {
 		return notDoneError{errors.New("frozen meanwhile")}

@@ -20,13 +20,14 @@ type ruleCache struct {
 }
 
 type compiledRule struct {
-	text string // the reflex and its stage as JSON, to detect changes
+	text string // the rule's declaration and rollout stage as JSON, to detect changes
 	rule *reflexes.Rule
 	err  error
 }
 
-// update compiles the reflexes of the assignments that are new or changed, and calls failed for those that cannot run here.
-// It returns the runnable rules and a description of all rules, and reports whether they have changed.
+// update brings the cache in line with the reflex rules in the assignments, compiling only those that have changed. The
+// callback is invoked once for each rule that cannot run on this host. The results are the runnable rules, a status entry
+// for every rule, and whether anything differs from the last call.
 func (b *ruleCache) update(assignments topology.HostAssignments, failed func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
 	next := map[string]compiledRule{}
 	for _, d := range declaredReflexes(assignments) {

@@ -75,8 +75,8 @@ func (h *copyHistory) noteGeneration(copy string, generation uint64) bool {
 	return true
 }
 
-// markFirstReady records that a generation of a copy is ready, and reports whether that is the first time since the agent
-// started. If so, the caller unmutes the copy's reflexes, which a deploy may have muted even before the agent restarted.
+// markFirstReady records that a copy is ready. It returns true the first time that this agent process sees the given
+// generation ready. The caller then re-enables the rules for the copy, which are suppressed during a deploy.
 func (h *copyHistory) markFirstReady(copy string, generation uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -142,8 +142,8 @@ func (c *copyRecord) causeAt(now reflexes.Boot) reflexes.Cause {
 	return reflexes.Cause{}
 }
 
-// recentAction returns the chain of rules and the event id of the action to which a change of a copy is attributed now. Both
-// are empty if there is none.
+// recentAction looks for an automatic action on the copy that is running or has only just ended. It returns the names of the
+// rules that led to that action, and the ID of its event. Both are empty if there is none.
 func (h *copyHistory) recentAction(copy string, now reflexes.Boot) (chain, eventID string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,7 +18,7 @@ const (
 // changed nothing.
 type permitDeniedError struct {
 	why     string
-	noToken bool // true if the leader refused a budget token; false if no leader could be asked
+	noToken bool // true if the leader refused, as at the rate limit; false if it was unreachable
 }
 
 func (e *permitDeniedError) Error() string { return e.why }
@@ -26,8 +26,8 @@ func (e *permitDeniedError) Error() string { return e.why }
 // Is reports whether target is ErrNotDone.
 func (e *permitDeniedError) Is(target error) bool { return target == ErrNotDone }
 
-// permitDenialBackoff remembers the last denied permit, and holds mesh-wide actions back until the next request is due. The zero
-// value holds nothing back.
+// permitDenialBackoff keeps this host from asking again too soon after it failed to get the leader's permission for a
+// mesh-wide action. The zero value means that no back-off is in force.
 type permitDenialBackoff struct {
 	last  permitDeniedError
 	times int // number of consecutive denials
@@ -49,7 +49,8 @@ func (d *permitDenialBackoff) add(err *permitDeniedError, now reflexes.Boot) {
 	d.times++
 }
 
-// restrict returns the Authority a, marked as not permitted while the back-off lasts. Actions that need a lease are exempt.
+// restrict amends the results of a triggered rule's safety checks, so that the action is denied while the back-off lasts.
+// Actions that are authorized by a lease, such as taking over an IP address, are exempt.
 func (d *permitDenialBackoff) restrict(f reflexes.Firing, a reflexes.Authority, now reflexes.Boot) reflexes.Authority {
 	if now < d.until && !f.Rung.Leased() {
 		a.Permitted, a.NoToken, a.Lacks, a.AskAt = false, d.last.noToken, d.last.why, d.until

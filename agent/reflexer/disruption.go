@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// unreadyCopyGossipName returns the name under which this host gossips its nth unready copy of an app. Hosts enforce the
-// disruption budget (S5) without a leader: each gossips its unready copies, and its requests to stop a copy
-// (stopRequestGossipName). Neither kind of name can collide with a rule's name.
+// unreadyCopyGossipName returns the gossip key with which this host announces its nth unready copy of an app. These
+// announcements let the hosts enforce the disruption budget without a leader. The same gossip messages also carry rule
+// names, so the key starts with a character that those cannot contain.
 func unreadyCopyGossipName(app string, nth int) string { return "~" + app + "/" + strconv.Itoa(nth) }
 
 func stopRequestGossipName(app string) string { return "?" + app }
@@ -26,29 +26,30 @@ const (
 	// budgetListen is how long a host listens for other hosts after it announces that it wants to stop a copy. It is several
 	// times the gossip delay.
 	budgetListen = 2 * time.Second
-	// budgetRepeat is how often an announcement is repeated, and budgetExpiry is how long it counts.
+	// A host gossips its unready copies and its plans to stop a copy every budgetRepeat. Other hosts discard such a message
+	// after budgetExpiry.
 	budgetRepeat = 5 * time.Second
 	budgetExpiry = 3 * budgetRepeat
 )
 
-// disruptionBudget limits how many ready copies of an app reflexes stop at a time. It tracks the copies that this host wants
-// to stop and those that it is stopping. It is safe for concurrent use.
+// disruptionBudget keeps automatic actions from stopping too many copies of an app at once. It tracks the copies that this
+// host wants to stop and those that it is stopping. It is safe for concurrent use.
 type disruptionBudget struct {
 	pool        *gossip.Pool
 	assignments mesh.Assignments
 	copies      Copies
 	rules       *ruleSet
 
-	deciding sync.Mutex // held from counting the ready copies until one more is marked as taken
+	deciding sync.Mutex // makes checking the budget and reserving a copy one atomic step
 	mu       sync.Mutex
 	wants    map[string]budgetRequest // this host's pending requests to stop a copy, by app
 	taken    map[workload.CopyID]bool // an action is stopping these copies, though they may still be ready
 
 }
 
-// tryReserveCopy marks a copy as being stopped if the callback check allows it. The mark stays until release is called.
-// Calls are serialised, so that two actions never count each other's copies as ready. Before this host stops another copy of
-// the app, it must wait for other hosts' requests again.
+// tryReserveCopy runs the given budget check and, if it passes, counts the copy as down until release is called. Calls are
+// serialized, so that two actions cannot both take the last free slot. A success uses up this host's gossiped request:
+// stopping another copy needs a new one.
 func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (scarce, listening bool)) (scarce, listening bool) {
 	b.deciding.Lock()
 	defer b.deciding.Unlock()
@@ -78,8 +79,8 @@ func (b *disruptionBudget) isCopyReserved(id workload.CopyID) bool {
 
 type budgetRequest struct{ since, asked, announced time.Time }
 
-// recordStopRequest records that this host wants to stop a copy of an app. It reports whether to announce that in gossip now, and
-// whether this host must still listen for other hosts.
+// recordStopRequest records that this host wants to stop a copy of an app. It reports whether the request is due to be
+// gossiped. It also reports whether the request is so new that competing ones from other hosts may not have arrived yet.
 func (b *disruptionBudget) recordStopRequest(app string, now time.Time) (send, listening bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,8 +102,9 @@ func (b *disruptionBudget) recordStopRequest(app string, now time.Time) (send, l
 	return send, listening
 }
 
-// checkFiring reports whether a rule's action would exceed the disruption budget (scarce), and whether this host must still
-// wait for competing requests from other hosts (listening). Both are false for an action on an unready copy.
+// checkFiring checks the action of a triggered rule against the disruption budget. The action may proceed if both results
+// are false. mustWait means that competing requests from other hosts may still arrive. Actions on unready copies always
+// pass.
 func (b *disruptionBudget) checkFiring(f reflexes.Firing) (scarce, listening bool) {
 	if !stopsProcesses(f.Rung.Do.Op, f.Rung.Revives()) || appOf(f.On) == "" {
 		return false, false // skip the lookups below, so that an exited copy is restarted without delay
@@ -112,18 +114,19 @@ func (b *disruptionBudget) checkFiring(f reflexes.Firing) (scarce, listening boo
 		return false, false
 	}
 	scarce, listening = b.checkCopy(ids[0], !f.Dry && !f.Held)
-	// A firing that was held back has not been announced in gossip. If its turn begins now, this host must still announce it
-	// and wait for other hosts' requests.
+	// While an action waits for its turn among the hosts, its stop request is not gossiped. So even if that wait ends now,
+	// the host cannot act before it has sent the request and given other hosts time to compete.
 	return scarce, listening || f.Held && localReadiness(b.copies)[ids[0]] && b.hasRemoteCopies(ids[0].App)
 }
 
-// stopsProcesses reports whether an action ends running processes. Restarting a copy that has exited (revives) does not.
+// stopsProcesses reports whether an action ends running processes. Restarting a copy that has already exited does not.
 func stopsProcesses(op string, revives bool) bool {
 	return (op == "restart" || op == "stop") && !revives
 }
 
-// checkCopy reports whether stopping one copy would exceed the disruption budget, and whether this host must still listen
-// for other hosts. It announces the request in gossip only if announce is set.
+// checkCopy reports whether stopping one copy would exceed the app's disruption budget. With announce = true, it also
+// gossips this host's intention to stop the copy. mustWait is then true until competing requests from other hosts have had
+// time to arrive.
 func (b *disruptionBudget) checkCopy(id workload.CopyID, announce bool) (scarce, listening bool) {
 	limit := min(b.maxParallel(id.App), gossip.MaxPendingHosts)
 	down := 0
@@ -147,7 +150,8 @@ func (b *disruptionBudget) checkCopy(id workload.CopyID, announce bool) (scarce,
 		}
 	}
 
-	// Add the copies that are down on other hosts, and the hosts that are ahead in the queue.
+	// So far only local copies are counted. Also count the unready copies on other hosts, and one for each host whose own
+	// stop request has priority over this one.
 	for i := range limit {
 		there, _ := b.pool.Queue(unreadyCopyGossipName(id.App, i+1), budgetExpiry)
 		down += there
@@ -171,8 +175,8 @@ func spansHosts(a intent.App) bool {
 	return a.PerHost || a.Kind() == intent.KindReplicated && (a.Count == nil || *a.Count != 1)
 }
 
-// acquire listens for other hosts and then reserves a copy for a disruptive action, or fails if the budget is used up. After
-// a success the caller must call release.
+// acquire takes a slot of the app's disruption budget, so that the copy may be stopped. It may first wait a few seconds for
+// competing requests from other hosts. It fails if the budget is used up. After a success, the caller must call release.
 func (b *disruptionBudget) acquire(ctx context.Context, id workload.CopyID) error {
 	for {
 		scarce, listening := b.tryReserveCopy(id, func() (bool, bool) { return b.checkCopy(id, true) })
@@ -187,7 +191,8 @@ func (b *disruptionBudget) acquire(ctx context.Context, id workload.CopyID) erro
 	}
 }
 
-// run gossips this host's unready copies, as long as a reflex might stop copies, until ctx ends.
+// run gossips this host's unready copies until ctx ends, so that other hosts can count them against the disruption budget.
+// It sends nothing if there is no rule that can stop a copy.
 func (b *disruptionBudget) run(ctx context.Context) {
 	for {
 		changed := b.copies.Changed()
@@ -197,7 +202,7 @@ func (b *disruptionBudget) run(ctx context.Context) {
 			if b.rules.mayStopCopies() {
 				b.pool.AnnouncePending(names)
 			} else {
-				changed = nil // nothing to announce, however many copies start meanwhile
+				changed = nil // no rule can stop a copy, so there is no need to wake up when copies change
 			}
 		}
 
@@ -214,8 +219,8 @@ func (b *disruptionBudget) run(ctx context.Context) {
 	}
 }
 
-// unreadyCopyGossipNames returns an unreadyCopyGossipName for each local copy that should be ready and is not, if its app
-// spreads over hosts.
+// unreadyCopyGossipNames returns one gossip key for each local copy that should be ready but is not. It skips apps that run
+// on a single host, because no other host needs to know about those.
 func (b *disruptionBudget) unreadyCopyGossipNames() (names []string) {
 	ready := localReadiness(b.copies)
 	count := map[string]int{}

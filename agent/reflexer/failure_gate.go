@@ -13,9 +13,9 @@ import (
 // rosterTTL is how long the mesh size that a leader reported is trusted. After that, only the hosts in gossip count.
 const rosterTTL = 10 * time.Minute
 
-// failureGate is this host's own failure gate (S9). It blocks mesh-wide actions when many hosts look unhealthy, because the
-// fault is then more likely on this host. It uses gossip and the last roster size from a leader, so that a host that
-// restarts alone does not take itself for the whole mesh. It is safe for concurrent use.
+// failureGate blocks this host's mesh-wide actions while many other hosts look down, because it is then more likely that
+// this host is cut off. It compares the live hosts in gossip with the mesh size that a leader last reported. Gossip alone
+// would not do: an isolated host could take itself for the whole mesh. It is safe for concurrent use.
 type failureGate struct {
 	pool interface {
 		Members() []gossip.Member
@@ -37,7 +37,8 @@ func (g *failureGate) setRosterSize(roster int, now time.Time) {
 	g.roster, g.rosterAt = roster, now
 }
 
-// blocksMeshWideActions updates the gate from gossip, and reports whether mesh-wide actions are blocked.
+// blocksMeshWideActions recounts the failed hosts in gossip. It reports whether so many are down, or recently were, that
+// mesh-wide actions must wait.
 func (g *failureGate) blocksMeshWideActions(now time.Time) bool {
 	seen := g.countHosts()
 	g.forgetRemovedHosts(seen)
@@ -82,7 +83,8 @@ func (g *failureGate) forgetRemovedHosts(seen hostCounts) {
 	g.gate.Pardon(seen.alive+len(seen.failed), g.revoked)
 }
 
-// update updates the gate from the counts of gossip, and reports whether it is shut.
+// update takes the current numbers of live and known hosts, and reports whether too many are down to allow mesh-wide
+// actions.
 func (g *failureGate) update(alive, hosts int, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -94,7 +96,8 @@ func (g *failureGate) update(alive, hosts int, now time.Time) bool {
 	return shut
 }
 
-// run updates the gate on each change in gossip, so that the gate knows how long the mesh has been healthy.
+// run recounts the failed hosts on each change in gossip, until ctx ends. That keeps track of how long the mesh has been
+// healthy, which decides when blocked actions may resume.
 func (g *failureGate) run(ctx context.Context) {
 	for {
 		changed := g.pool.Changed()

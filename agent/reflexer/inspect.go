@@ -10,13 +10,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// firstReadingDelay is how long a sense that was off takes to deliver its first reading.
+// firstReadingDelay is how long a sensor needs to deliver its first reading after it is turned on.
 const firstReadingDelay = 1200 * time.Millisecond
 
 // maxMute bounds the duration of a mute, so that a forgotten mute expires.
 const maxMute = 7 * 24 * time.Hour
 
-// Explain returns the state of this host's reflexes with the given name, or of all its reflexes if name is "".
+// Explain returns the current state of the named self-healing rule on this host, or of all rules if the name is "".
 func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, error) {
 	all, err := r.findReflexes(name)
 	if err != nil {
@@ -42,7 +42,8 @@ func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, 
 	return all, nil
 }
 
-// Vars returns the current values of the variables that rules can read on this host. It turns unused senses on for a while.
+// Vars returns the current values of all variables that rules can read on this host. Sensors normally run only if a rule
+// uses them, so Vars starts the others temporarily.
 func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
 	if r.rules.enableAllSensesBriefly() && !sleep.For(ctx, firstReadingDelay) {
 		return nil, ctx.Err()
@@ -73,7 +74,8 @@ func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
 	return out, nil
 }
 
-// Mute keeps a reflex, the reflexes about a target, or all of them from acting for a while.
+// Mute suppresses automatic actions for a while. It applies to one rule, to one target such as an app, or to everything on
+// this host.
 func (r *Runtime) Mute(req api.ReflexMute) error {
 	rules, on, err := r.resolveRules(req.ReflexAbout)
 	if err != nil {
@@ -126,7 +128,8 @@ func (r *Runtime) Reset(ctx context.Context, req api.ReflexAbout) error {
 	return nil
 }
 
-// resolveRules returns the engine's names of the rules that a request names, and its target.
+// resolveRules translates the rule name and the target in an API request into the rule engine's identifiers. One name can
+// match several rules.
 func (r *Runtime) resolveRules(about api.ReflexAbout) (rules []string, on reflexes.Target, err error) {
 	if about.On != "" {
 		if on, err = reflexes.ParseTarget(about.On); err != nil {

@@ -184,8 +184,8 @@ func (j *actionJournal) sync(p *journalFile) error {
 	return err
 }
 
-// rotate starts a new file for the records after a snapshot. It returns the previous file, nil
-// if it was never created, and its number.
+// rotate starts a new journal file for the records after a snapshot. It returns the previous file and that file's sequence
+// number. The file is nil if it was never created.
 func (j *actionJournal) rotate() (old *journalFile, last uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -225,7 +225,7 @@ func (j *actionJournal) read() (state []byte, records []reflexes.Record, err err
 	return state, records, nil
 }
 
-// removeUpTo removes the journal files up to number last, which a snapshot has made obsolete.
+// removeUpTo deletes the journal files that a snapshot has made obsolete, up to and including the given sequence number.
 func (j *actionJournal) removeUpTo(last uint64) error {
 	numbers, err := j.fileNumbers()
 	for _, n := range numbers {

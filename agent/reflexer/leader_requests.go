@@ -51,8 +51,8 @@ type permitAttempt struct {
 	asked reflexes.Boot
 }
 
-// permitAttemptFor returns the idempotency key for an order's permit request. It reuses a recent key that got no answer, because
-// the leader may already have charged a budget token for it.
+// permitAttemptFor returns the idempotency key with which to ask the leader's permission for an action. If a recent request
+// for the same action got no answer, its key is reused, so that the action is not counted twice against the rate limit.
 func (q *leaderRequests) permitAttemptFor(o Order, now reflexes.Boot) permitAttempt {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,14 +64,15 @@ func (q *leaderRequests) permitAttemptFor(o Order, now reflexes.Boot) permitAtte
 	return q.unanswered[of]
 }
 
-// forgetAttempt makes the next permit request for an order's action use a new idempotency key.
+// forgetAttempt discards an action's idempotency key, so that the leader treats the next request for that action as a new
+// one.
 func (q *leaderRequests) forgetAttempt(o Order) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.unanswered, requestedAction{o.Rule, o.Do.Op, o.On})
 }
 
-// actRequest builds the request that describes an order to the leader.
+// actRequest builds the message that asks the leader to allow or perform an action.
 func (q *leaderRequests) actRequest(o Order) api.ActRequest {
 	return api.ActRequest{
 		Host: q.self.Name, Op: o.Do.Op, Rule: o.Rule, Stage: o.Stage,
@@ -109,13 +110,14 @@ func (q *leaderRequests) isEvicted(on reflexes.Target) bool {
 	})
 }
 
-// targetIncludes reports whether the target t is the copy id or that copy's app.
+// targetIncludes reports whether a target covers the given copy, by naming either that copy or its app.
 func targetIncludes(t reflexes.Target, id workload.CopyID) bool {
 	return t.Scope == reflexes.ScopeCopy && t.Name == id.String() || t.Scope == reflexes.ScopeApp && t.Name == id.App
 }
 
-// permitActionOnThisHost gets the permit for a mesh-wide action that this host performs itself. It checks
-// freeze, stage and failure gate again after the answer. A local repair needs no permit.
+// permitActionOnThisHost gets the leader's permission for an action that this host performs itself but that can affect the
+// mesh. The answer may take seconds, so the local safety checks are repeated afterwards. Actions listed in the setting
+// local_repairs need no permission.
 func (q *leaderRequests) permitActionOnThisHost(ctx context.Context, o Order) error {
 	app := appOf(o.On)
 	if err := q.staging.recheckFreezeAndStage(o, app); err != nil || o.Repair {
@@ -144,14 +146,16 @@ func (q *leaderRequests) permitCopyStop(ctx context.Context, o Order, id workloa
 	req := q.actRequest(o)
 	req.Op, req.App, req.N = api.ActTake, id.App, &id.N
 	err := q.obtainPermit(ctx, o, req)
-	if denied, ok := errors.AsType[*permitDeniedError](err); ok { // a permitDeniedError would make a local rule fire again at once
+	// Convert the error. The back-off after a permitDeniedError applies only to mesh-wide actions, so this host-local action
+	// would be retried in a tight loop.
+	if denied, ok := errors.AsType[*permitDeniedError](err); ok {
 		return notDoneError{errors.New("update.min_ready needs the permit of a leader: " + denied.why)}
 	}
 	return err
 }
 
-// obtainPermit requests the permit for an action, and retries until a leader answers, a freeze begins or requestTimeout expires.
-// Every error is an ErrNotDone.
+// obtainPermit asks the leader's permission for an action. It retries until a leader answers, requestTimeout expires, or a
+// user runs "ganglion freeze". Every error matches ErrNotDone.
 func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.ActRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -179,8 +183,9 @@ func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.A
 		return err == nil || mesh.Refused(err), err
 	})
 
-	// Forget the idempotency key after a final answer, and after a request to stop a copy. Also forget it if the rule is in
-	// a staged rollout: that budget token counts from its Raft log entry, so the key must not be reused later.
+	// Keep the idempotency key only if a later retry may reuse this request's rate-limit token. That is pointless after a
+	// final answer, and for stopping a copy, which takes no token. It is unsafe for a rule in a staged rollout: the action
+	// may already be logged in Raft, and a retry would run later than that entry says.
 	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 || action.Op == api.ActTake {
 		q.forgetAttempt(o)
 	}
@@ -208,8 +213,8 @@ func permitError(action api.ActRequest, permit api.Permit, err error, unsure boo
 	return nil
 }
 
-// requestPermit asks one Raft voter for a permit. A voter or leader of the first release lacks /v1/permit, and gets the
-// older /v1/loan and /v1/act instead.
+// requestPermit asks one voter for the leader's permission to take an automatic action. If the voter or the leader is too
+// old to serve /v1/permit, it falls back to the earlier two-call protocol.
 func requestPermit(ctx context.Context, voter *api.Client, req api.PermitRequest) (permit api.Permit, err error) {
 	if err = voter.PostOnce(ctx, "/v1/permit", req.Key, req, &permit); api.CodeOf(err) != api.CodeNotFound {
 		return permit, err

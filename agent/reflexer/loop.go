@@ -19,21 +19,22 @@ import (
 // snapshotEvery is how often the engine's state goes to disk while it changes.
 const snapshotEvery = 5 * time.Second
 
-// The loop reviews the phases and troubles of the rules soon after each firing or outcome, and then regularly while time
-// alone can change them. A review reads all rule instances, so one review covers a burst of firings.
+// These constants say when the loop publishes the status of the rules. It does so reviewDelay after a rule's state changes,
+// so that a burst of changes needs only one pass over all rules. While hosts are taking turns to act on a rule, it also does
+// so every turnReviewInterval.
 const (
 	reviewDelay        = 50 * time.Millisecond
 	turnReviewInterval = time.Second
 )
 
-// factSource supplies the engine with facts from the senses, as *senses.Set does.
+// factSource supplies the rule engine with sensor readings. *senses.Set implements it.
 type factSource interface {
-	// Ready signals that there are facts to take.
+	// Ready returns a channel that is signalled when new readings are available.
 	Ready() <-chan struct{}
-	// Take appends the facts that came since the last Take.
+	// Take appends the readings that have arrived since the last call to the given slice, and returns it.
 	Take(to []reflexes.Fact) []reflexes.Fact
-	// NeedFor turns on the senses (sources of variables) that the rules read. It also turns on those for the extra variables
-	// in vars, which are not urgent.
+	// NeedFor starts the sensors that the given rules depend on. It also starts those for the extra variables, whose changes
+	// need not be delivered immediately.
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
@@ -47,10 +48,11 @@ type loopConfig struct {
 	// Disabled are the actions that this host cannot or may not take, with the
 	// reason.
 	Disabled map[string]string
-	// Authority returns the state of the safeguards just before an action. It must not block.
+	// Authority is called just before an action. It returns the conditions that could forbid the action, such as a freeze or
+	// an exhausted disruption budget. It must not block.
 	Authority func(f reflexes.Firing) reflexes.Authority
-	// Announce gossips which rules have a disruptive action pending here. It is called every ten
-	// seconds while any has, and must not block.
+	// Announce gossips which rules are waiting to take a disruptive action on this host. It is called every ten seconds as
+	// long as there is such a rule, and must not block.
 	Announce func(rules []string)
 	// Phase gossips the progress of a rule on this host. It must not block.
 	Phase func(reflexes.Announcement)
@@ -63,11 +65,11 @@ type loopConfig struct {
 	// Lease is called once a second while an action waits only for its lease, and must not block. Call loop.Leased when the
 	// lease arrives. If Lease is nil, no lease is ever requested.
 	Lease func(f reflexes.Firing)
-	// Act performs an order and returns its output for the record; see ErrNotDone. It runs on its
-	// own goroutine, and gives up when ctx ends.
+	// Act performs an action and returns its output, which is included in the action's event. It returns ErrNotDone if it
+	// skipped the action. Each call runs on its own goroutine, and must return when ctx ends.
 	Act func(ctx context.Context, o Order) (said string, err error)
-	// Emit receives the outcomes in order, on the engine's goroutine. It may do one write without a flush, and must not
-	// retain its argument.
+	// Emit receives the outcomes in order. It runs on the engine's goroutine and must be quick: a file write is fine, but an
+	// fsync is not. It must not retain its argument.
 	Emit   func(ruleOutcome)
 	Guard  *panics.Guard
 	Logger *slog.Logger // default: none
@@ -77,22 +79,24 @@ type loopConfig struct {
 // against the rule, and the action is retried.
 var (
 	ErrNotDone = errors.New("not done")
-	// ErrUnanswered marks an ErrNotDone whose request the leader may have received and charged a budget token for.
+	// ErrUnanswered means that a request to the leader got no reply, so the leader may have acted on it. It is always
+	// wrapped together with ErrNotDone.
 	ErrUnanswered = errors.New("not all have answered")
 )
 
-// Order is an action of a reflex that the engine has permitted and recorded, and that is now to be performed.
+// Order is an action of a self-healing rule that is ready to be performed. The rule engine has approved it and written it to
+// the journal.
 type Order struct {
 	reflexes.Act
 	Revives bool // the action restarts a copy that has exited; see reflexes.Rung
-	Repair  bool // the action is a local repair, which needs no leader; see reflexes.Authority
+	Repair  bool // the action is in the host's local_repairs setting, so it needs no leader
 }
 
 // ruleOutcome is a reflexes.Outcome together with the start time and the notifications of its action.
 type ruleOutcome struct {
 	reflexes.Outcome
 	Acted reflexes.Boot   // when the finished action began; 0 if that was before the agent restarted
-	Tells []intent.Action // emit and webhook actions of the finished step
+	Tells []intent.Action // the notifications (events and webhooks) to send for the finished step
 }
 
 func (c *loopConfig) validate() error {
@@ -127,10 +131,10 @@ func (c *loopConfig) validate() error {
 	return nil
 }
 
-// loop drives the reflex engine of a host on one goroutine: it feeds in facts, starts actions and stores the state.
-// Its methods may be called from any goroutine.
+// loop drives a host's rule engine on one goroutine: it feeds in sensor readings, starts actions and stores the state. Its
+// methods may be called from any goroutine.
 type loop struct {
-	undecided atomic.Bool // it is not known yet whether a trouble from before the agent's start persists
+	undecided atomic.Bool // a problem reported before the agent restarted has not been re-evaluated yet
 
 	cfg loopConfig
 	log *slog.Logger
@@ -153,7 +157,7 @@ type loop struct {
 	dirty             bool   // the state may have changed since the last snapshot
 	snapshotScheduled bool   // a snapshot is scheduled
 
-	needsReview bool // a rule has fired or had an outcome since publishRuleStates last ran
+	needsReview bool // the state of some rule may have changed since publishRuleStates last ran
 
 	rules        []*reflexes.Rule // the rules from the last SetRules call; nil before the first
 	panicBackoff time.Duration    // the last back-off after a panic with these rules; 0: none
@@ -166,7 +170,7 @@ type engineCall func(e *reflexes.Engine, now reflexes.Boot)
 // runningAction describes an action that has started and not ended yet.
 type runningAction struct {
 	acted reflexes.Boot   // when the action began
-	tells []intent.Action // the emits and webhooks of its step
+	tells []intent.Action // the events and webhooks to send when the action ends
 }
 
 // actionResult is the result of an action.
@@ -175,7 +179,7 @@ type actionResult struct {
 	result   reflexes.Result
 	detail   string
 	denied   *permitDeniedError // why the permit was denied; nil unless result is reflexes.Denied
-	meshWide bool               // the action needed a permit
+	meshWide bool               // the action needed the leader's permission
 }
 
 // newLoop returns a loop that does nothing before Run.
@@ -223,7 +227,9 @@ func (r *loop) callAndWait(ctx context.Context, f engineCall) bool {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) {
 		called := false
 		defer func() { answered <- called }()
-		if !r.backingOff { // an engine without rules would give an empty answer, which would end throttles and claims
+		// After a panic the engine temporarily has no rules, so do not answer. Callers would take an empty answer to mean
+		// that no rule is active, and undo the rules' effects.
+		if !r.backingOff {
 			f(e, now)
 			called = true
 		}
@@ -245,7 +251,7 @@ func (r *loop) SetRules(rules []*reflexes.Rule) {
 	})
 }
 
-// installRules passes the last rules that were set to the engine, and turns on the senses that they read.
+// installRules loads the current rules into the engine, and starts the sensors that they depend on.
 func (r *loop) installRules() {
 	r.engine.SetRules(r.now(), r.rules)
 	r.cfg.Senses.NeedFor(r.rules, safeguardVars(r.rules))
@@ -264,8 +270,8 @@ func safeguardVars(rules []*reflexes.Rule) []reflexes.VarID {
 	}
 }
 
-// Mute keeps a rule (all rules if rule is "") from acting on a target until the given time. deploying distinguishes a deploy
-// from a user's request. A time in the past ends the mute.
+// Mute keeps a rule from acting on a target until the given uptime. An empty rule name means all rules, and a time in the
+// past ends the mute. Set forDeploy if the reason is a deploy rather than a user's request.
 func (r *loop) Mute(rule string, t reflexes.Target, until reflexes.Boot, deploying bool) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Mute(now, rule, t, until, deploying) })
 }
@@ -288,8 +294,8 @@ func (r *loop) Leased(rule string, t reflexes.Target) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Leased(now, rule, t) })
 }
 
-// Lapsed makes a rule repeat an action whose lease it has lost. Rules without leased actions
-// are unaffected.
+// Lapsed notifies a rule that its lease has expired, for example on a floating IP address. The rule then tries to get the
+// lease back and to redo its action. Rules that use no lease are unaffected.
 func (r *loop) Lapsed(rule string, t reflexes.Target) {
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) { e.Lapsed(now, rule, t) })
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Run runs the reflexes until ctx ends. It then waits for the cancelled actions, and stores the state.
-// After a panic a new engine continues from the disk, as after a restart of the agent (S14).
+// Run evaluates the rules until ctx ends. It then waits for the cancelled actions, and saves the state. A panic does not
+// crash the agent: the engine is replaced by a new one, restored from the state on disk.
 func (r *loop) Run(ctx context.Context) error {
 	defer close(r.done)
 	for {
@@ -34,7 +34,7 @@ func (r *loop) Run(ctx context.Context) error {
 		}
 
 		r.cfg.Guard.Report(partEngine, err)
-		if r.backingOff && r.panicBackoff > 0 { // the engine may panic without rules too
+		if r.backingOff && r.panicBackoff > 0 { // the engine panicked even with its rules unloaded; avoid a busy loop
 			sleep.For(ctx, panics.FirstRetry)
 		}
 		r.engine, r.hasRules, r.backingOff, r.panicBackoff = newEngine(&r.cfg), false, r.rules != nil, panics.NextRetry(r.panicBackoff)
@@ -48,8 +48,8 @@ const (
 	partRules  = "rules of reflexes"
 )
 
-// loadState restores a new engine from the state on disk. If that state is damaged, the engine starts with its limits used
-// up.
+// loadState restores a new engine from the state on disk. If that state is damaged, past actions are unknown. To be safe,
+// the engine then starts as if all its rate limits had just been reached.
 func (r *loop) loadState() {
 	var err error
 	if bug := panics.Catch(func() { err = r.restore() }); bug != nil {
@@ -94,7 +94,9 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 			r.step(ctx)
 		case e := <-r.results:
 			r.finishAction(ctx, e)
-			if e.denied != nil { // snapshot now: one taken during the request would count the denied action as charged
+			// Save the state at once. A snapshot taken while the request was in flight still counts the denied action
+			// against the rate limits.
+			if e.denied != nil {
 				r.snapshotScheduled = true
 				store.Reset(0)
 			}
@@ -108,7 +110,7 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 			r.publishRuleStates(review)
 		case <-store.C:
 			r.dirty, r.snapshotScheduled = false, false
-			r.publishRuleStates(review) // needed here too, because a variable that becomes unknown triggers no review
+			r.publishRuleStates(review) // also catches changes that raise no signal, such as a reading going stale
 			reviewIsSoon = false
 			if data, changed := r.snapshot(); changed && disk.queueSnapshot(data) {
 				r.storedState = snapshotWithoutTime(data)
@@ -117,8 +119,8 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 	}
 }
 
-// publishRuleStates passes the rules' phases, troubles and cordons to the callbacks in loopConfig, and sets the timer for
-// its next run.
+// publishRuleStates informs the rest of the agent of each rule's progress, which rules need an operator, and which ones
+// cordon the host. It then sets the timer for its next run.
 func (r *loop) publishRuleStates(next *time.Timer) {
 	r.needsReview = false
 	if !r.hasRules {
@@ -183,8 +185,8 @@ func (r *loop) runQueuedCalls() {
 	}
 }
 
-// step passes new facts to the engine and performs its firings. Facts stay queued until the
-// rules are set.
+// step passes new sensor readings to the engine, and starts the actions of the rules that trigger. Readings stay queued
+// until the rules have been set.
 func (r *loop) step(ctx context.Context) {
 	if !r.hasRules {
 		return
@@ -216,7 +218,7 @@ func (r *loop) startFiring(ctx context.Context, f reflexes.Firing) {
 	}
 
 	order := Order{Act: act, Revives: f.Rung.Revives(), Repair: authority.Repair}
-	order.Facts = slices.Clone(act.Facts) // copy the facts, because the engine reuses its slice
+	order.Facts = slices.Clone(act.Facts) // clone the readings, because the engine reuses its slice
 	file, err := r.journal.append(r.engine.TakeRecords())
 	r.running[act.ID] = runningAction{acted: r.now(), tells: act.Tell}
 
@@ -239,8 +241,9 @@ func (r *loop) startFiring(ctx context.Context, f reflexes.Firing) {
 	})
 }
 
-// classifyActionResult classifies the result of loopConfig.Act. An action that the agent's shutdown cancelled has an
-// unknown result, even if the component that performs it stopped first.
+// classifyActionResult converts an action's output and error into a result for the engine. An action interrupted by the
+// agent's shutdown counts as having an unknown result, not as failed. That includes errors other than context.Canceled,
+// because subsystems stop in any order.
 func classifyActionResult(output string, err error, shuttingDown bool) (reflexes.Result, string) {
 	switch unanswered := errors.Is(err, ErrUnanswered); {
 	case err == nil:
@@ -257,7 +260,8 @@ func classifyActionResult(output string, err error, shuttingDown bool) (reflexes
 	return reflexes.Failed, err.Error()
 }
 
-// finishAction passes the result of an action to the engine, and updates the back-off after denied permits.
+// finishAction passes the result of an action to the engine. If the action did not get the leader's permission, it also
+// extends the back-off before the next request.
 func (r *loop) finishAction(ctx context.Context, e actionResult) {
 	if e.denied != nil {
 		r.denial.add(e.denied, r.now())

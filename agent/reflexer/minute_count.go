@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// lastMinuteCounter counts events in buckets of one second. The window is 59 s, so the events that made
-// a rule fire have expired when its default cooldown of one minute ends.
+// lastMinuteCounter counts the events of the last minute, in one-second buckets. The window is really 59 seconds, just under
+// a rule's default cooldown, so that the same events cannot trigger a rule twice.
 type lastMinuteCounter struct {
 	seconds [59]struct{ at, n int64 }
 }

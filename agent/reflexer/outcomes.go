@@ -70,7 +70,8 @@ func (p *outcomeRecorder) record(t ruleOutcome) {
 	if t.Act != 0 {
 		d.ID = p.history.takeEventID(t.Act)
 	}
-	e := p.emit(d.Along(cmp.Or(chainOfBaseRuleNames(t.Chain), baseRuleName(t.Rule)))) // the chain keeps a rule from answering its own event
+	// Tag the event with the rules that led to it, so that it cannot trigger them again in a loop.
+	e := p.emit(d.Along(cmp.Or(chainOfBaseRuleNames(t.Chain), baseRuleName(t.Rule))))
 	if t.Kind == reflexes.Finished && e.ID != "" {
 		p.webhooks.enqueue(e, t)
 	}
@@ -89,7 +90,8 @@ func (p *outcomeRecorder) causeOf(t ruleOutcome) string {
 	return ""
 }
 
-// recordRuleOff logs and emits that a rule is off, because this release cannot compile it or this host cannot perform it.
+// recordRuleOff logs a warning and emits an event for a rule that is disabled on this host. Either this release cannot
+// compile the rule, or this host cannot perform its action.
 func (p *outcomeRecorder) recordRuleOff(name string, why error) {
 	p.log.Warn("a reflex is off on this host", "reflex", name, "error", why)
 	p.record(ruleOutcome{Outcome: reflexes.Outcome{

@@ -8,11 +8,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// localRepairs are the command lines and units in this host's local_repairs. An action on one of them
-// needs no leader.
+// localRepairs is the host setting local_repairs. It lists the commands that rules may run, and the systemd units that they
+// may act on, without asking the leader.
 type localRepairs []string
 
-// CheckRepairs validates local_repairs.
+// CheckRepairs validates the setting local_repairs, the list of commands and systemd units that rules may use without asking
+// the leader.
 func CheckRepairs(repairs []string) error {
 	return hostconfig.Named("local_repairs", hostconfig.CheckRepairs(repairs))
 }

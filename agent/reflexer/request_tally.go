@@ -38,8 +38,9 @@ func (t *requestTally) ingressHostsWithRequests() map[string]bool {
 	return hosts
 }
 
-// add takes the request counters of some ingresses, by host, and returns facts about the failed requests of the copies in
-// pids. The counts start from 0 when a copy gets a new process, so that they show whether a restart has helped.
+// add takes the latest request counters of each ingress host. For every monitored copy, it returns the number and the share
+// of failed requests in the last minute. The counts are reset when a copy's PID changes, so that they show whether a restart
+// has helped.
 func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]api.Traffic, now reflexes.Boot) (facts []reflexes.Fact) {
 	report := func(id workload.CopyID, failed, ratio reflexes.Value) {
 		target := reflexes.CopyTarget(id.String())

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// watchDuration is how long every variable is sensed after a user has asked to see them.
+	// watchDuration is how long all sensors keep running after a user has asked to list the variables' values.
 	watchDuration = 30 * time.Second
 	// engineTimeout is how long the engine may take to answer.
 	engineTimeout = 5 * time.Second
 )
 
-// ruleSet holds the rules that the engine runs, and turns on the senses that they read. It
-// is safe for concurrent use.
+// ruleSet holds the rules that the engine runs, and starts the sensors that those rules depend on. It is safe for concurrent
+// use.
 type ruleSet struct {
 	loop *loop
 	set  *senses.Set
@@ -27,12 +27,12 @@ type ruleSet struct {
 	mu            sync.Mutex
 	hasRules      bool              // the engine was given rules
 	running       []*reflexes.Rule  // the rules that the engine runs
-	descriptions  []api.LocalReflex // all rules, also those that are off, without their targets
+	descriptions  []api.LocalReflex // API descriptions of all rules, including disabled ones, without runtime state
 	safeguardVars []reflexes.VarID  // variables that the engine's safeguards read, apart from those of the rules
-	watching      bool              // every variable is sensed, because a user is inspecting them
+	watching      bool              // all sensors are running, because a user has asked to see their values
 	watchTimer    *time.Timer
 
-	requested map[string]senseRequest // the users' senses that live programs read, by name
+	requested map[string]senseRequest // user-defined sensors that are kept running for callers of Runtime.Sample, by name
 }
 
 // replace gives the engine new rules.
@@ -88,7 +88,7 @@ func (s *ruleSet) rulesReading(ids ...reflexes.VarID) (rules []*reflexes.Rule, w
 	return rules, s.watching
 }
 
-// updateSenses passes the required variables to the senses. The caller holds mu.
+// updateSenses starts and stops sensors, so that exactly the needed variables are measured. The caller holds mu.
 func (s *ruleSet) updateSenses() {
 	extraVars := s.safeguardVars
 	if s.watching {
@@ -97,7 +97,8 @@ func (s *ruleSet) updateSenses() {
 	s.set.NeedFor(s.running, extraVars)
 }
 
-// enableAllSensesBriefly turns on all senses for watchDuration, and reports whether they were off.
+// enableAllSensesBriefly runs all sensors for watchDuration, even those that no rule needs. It returns false if an earlier
+// call is still in effect.
 func (s *ruleSet) enableAllSensesBriefly() (began bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,8 +122,8 @@ type ruleTarget struct {
 	target reflexes.Target
 }
 
-// openIncidents reports for each rule and target in states whether it has an open incident, and returns the names of the
-// rules that exist.
+// openIncidents returns two sets. The first has the pairs of rule and target for which the rule has triggered and not
+// cleared yet. The second has the names of all loaded rules.
 func (s *ruleSet) openIncidents(states []reflexes.Explanation) (active map[ruleTarget]bool, rules map[string]bool) {
 	active, rules = map[ruleTarget]bool{}, map[string]bool{}
 	for _, x := range states {
@@ -159,8 +160,8 @@ func (s *ruleSet) hasAddressClaimRule() bool {
 	})
 }
 
-// mayStopCopies reports whether a rule of this host might stop or restart ready copies. The answer also serves for the other
-// hosts, which have about the same rules.
+// mayStopCopies reports whether any rule on this host can stop or restart a ready copy. All hosts have nearly the same
+// rules, so callers also use it to guess whether other hosts can.
 func (s *ruleSet) mayStopCopies() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +170,7 @@ func (s *ruleSet) mayStopCopies() bool {
 	})
 }
 
-// hasVersion reports whether the engine has loaded this version of a rule, whether it is only observed or in force.
+// hasVersion reports whether the engine has loaded the given version of a rule. A version in dry-run mode counts too.
 func (s *ruleSet) hasVersion(v reflexes.Version) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,6 +1,6 @@
-// Package reflexer runs the reflexes of a host. It compiles the rules in the host's
-// assignments, feeds facts to the engine of package reflexes, records each action in a
-// journal, performs it, and emits the outcome as an event. Local actions need no leader,
+// Package reflexer runs a host's self-healing rules, called reflexes. A rule pairs a condition with an action, such as
+// restarting a copy that uses too much memory. This package compiles the rules, and feeds sensor readings to the rule
+// engine. It journals each resulting action, performs it, and emits the outcome as an event. Local actions need no leader,
 // no network and no wall clock.
 package reflexer
 
@@ -34,11 +34,12 @@ const (
 	Dir = "reflexes"
 	// fileFormat is the latest format of ThrottlesFile and AddressesFile.
 	fileFormat = 1
-	// defaultDeployMute is how long a deploy mutes a copy's reflexes if the app sets no deadline.
+	// defaultDeployMute is the longest time for which automatic actions on a copy are suppressed during its deploy, if the
+	// app sets no update.deadline.
 	defaultDeployMute = 2 * time.Minute
 )
 
-// Config configures a Runtime. The fields from Labels on are optional.
+// Config configures a Runtime. Labels and all the fields below it are optional.
 type Config struct {
 	DataDir     string
 	Mesh        mesh.Membership
@@ -46,7 +47,7 @@ type Config struct {
 	Copies      Copies
 	Freeze      Freeze
 	Leader      Leader
-	NATS        events.Upstream // NATS access for the senses that listen to events
+	NATS        events.Upstream // NATS access for the sensors that subscribe to events
 	// Emit records an event with one write and no flush. It returns the zero Event on failure.
 	Emit func(events.Draft) events.Event
 	// AddressesChanged is called when the set of IP addresses that this host wants or holds has changed. It must not block.
@@ -56,10 +57,10 @@ type Config struct {
 	Guard            *panics.Guard // optional
 
 	Labels   map[string]string // labels of this host
-	AllowRun bool              // whether hooks and senses may run commands
+	AllowRun bool              // whether rules and user-defined sensors may execute commands
 	Units    []string          // systemd units on which reflexes may act
 	Networks map[string]string // networks in which reflexes may claim addresses, each with its interface
-	Repairs  []string          // commands and systemd units that reflexes may use without a leader's permit
+	Repairs  []string          // commands and systemd units that rules may use without asking the leader
 	Source   hostconfig.Source // where the five settings above come from
 
 	// Cordon is called with the names of the rules that cordon this host, even if the list has not changed. It must not
@@ -79,8 +80,8 @@ type Copies interface {
 	// Changed returns a channel that is closed at the next change of Reports.
 	Changed() <-chan struct{}
 	Of(app string) []workload.CopyID
-	// Restart and Signal run the callback may just before they act. If it returns an error, they return that error and do
-	// nothing.
+	// Restart and Signal take a precheck function as their last argument, and call it just before they act. If it fails,
+	// they return its error and do nothing.
 	Restart(ctx context.Context, id workload.CopyID, why string, revives bool, may func() error) error
 	Signal(ctx context.Context, id workload.CopyID, sig syscall.Signal, may func() error) error
 	StopLocal(workload.CopyID) error
@@ -97,8 +98,8 @@ type Leader interface {
 	Permit(context.Context, api.PermitRequest) (api.Permit, error)
 }
 
-// Runtime runs the reflexes of a host: it connects the senses, the engine and the actions. Its methods are safe for
-// concurrent use.
+// Runtime runs a host's self-healing rules. It connects the sensors, the rule engine and the actions. Its methods are safe
+// for concurrent use.
 type Runtime struct {
 	cfg      Config
 	assigned chan struct{} // cap 1: the reflexes in the assignments may have changed
@@ -244,7 +245,7 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 // after Run, which queries the engine.
 func (r *Runtime) RunEngine(ctx context.Context) error { return r.loop.Run(ctx) }
 
-// Run runs the senses, and keeps the rules in line with the host's assignments, until ctx ends.
+// Run runs the sensors, and reloads the rules when the host's assignments change, until ctx ends.
 func (r *Runtime) Run(ctx context.Context) error {
 	judge, err := api.NewJudge()
 	if err != nil {
@@ -274,7 +275,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	}
 }
 
-// loadRules replaces this host's reflexes and user senses by those in the assignments.
+// loadRules replaces this host's rules and user-defined sensors with those in the assignments.
 func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignments) {
 	r.userSenses.load(assignments)
 	rules, shown, changed := cache.update(assignments, r.outcomes.recordRuleOff)
@@ -282,13 +283,14 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignmen
 		return
 	}
 	r.rules.replace(rules, shown)
-	r.throttles.checkSoon() // a removed rule ends its throttles and claims
+	r.throttles.checkSoon() // undo the effects of removed rules: lift their throttles and release their IPs
 	wakeup.Send(r.staging.wake)
 	r.claims.checkSoon()
 }
 
-// Deploying mutes the reflexes of the copies that have a new generation in the assignments, until they are ready or
-// update.deadline is over. It must be called before the copies get the assignments, so that no reflex reacts to the deploy.
+// Deploying suppresses automatic actions on the copies that the new assignments will start or replace. The suppression ends
+// when the copy is ready or update.deadline has passed. Call it before the assignments are applied, so that no rule mistakes
+// the deploy for a failure.
 func (r *Runtime) Deploying(assignments topology.HostAssignments) {
 	for _, a := range assignments.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}.String()
@@ -303,16 +305,19 @@ func (r *Runtime) Deploying(assignments topology.HostAssignments) {
 	}
 }
 
-// Assigned loads the reflexes of new assignments. It must be called after the copies have got them, and never blocks.
+// Assigned schedules a reload of the rules from new assignments, without blocking. Call it after passing the same
+// assignments to the copy manager.
 func (r *Runtime) Assigned(assignments topology.HostAssignments) {
 	r.claims.addresses.Set(assignments)
 	wakeup.Send(r.assigned)
 }
 
-// FreezeChanged triggers the release of claimed IP addresses that only a freeze has kept on this host. It never blocks.
+// FreezeChanged must be called when the mesh is frozen or thawed. A freeze postpones the release of floating IP addresses,
+// so this call triggers any releases that are now due. It never blocks.
 func (r *Runtime) FreezeChanged() { r.claims.checkSoon() }
 
-// CopyEvent gives the engine an event of a copy that was recorded under id.
+// CopyEvent passes a lifecycle event of a copy, such as an exit, to the rule engine. The event's ID is cited as the cause of
+// any action that follows.
 func (r *Runtime) CopyEvent(e copies.Event, id string) { r.copySense.handleEvent(e, id) }
 
 // Cause returns the chain of rules that has just acted on a copy, and the id of the event

@@ -16,8 +16,8 @@ import (
 // uptimeEvery is how often the uptime of copies is emitted.
 const uptimeEvery = 2 * time.Second
 
-// copySense emits facts about this host's copies from their reports. It also gives the other
-// senses the list of copies.
+// copySense is the sensor for the state of this host's copies, such as their readiness, restarts and uptime. It also keeps
+// the list of copies that other sensors monitor.
 type copySense struct {
 	self    *mesh.Self
 	copies  Copies
@@ -60,7 +60,8 @@ func (s *copySense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// copyFacts turns reports into facts: changed values, and uptimes.
+// copyFacts converts the status of the local copies into readings for the rule engine. It emits a value only when it has
+// changed, except for uptimes.
 type copyFacts struct {
 	sense *copySense
 	known map[string]copies.CopyReport // the last report of each copy, by copy ID
@@ -103,7 +104,7 @@ func (f *copyFacts) collect(reports []copies.CopyReport, now reflexes.Boot) []re
 	return f.facts
 }
 
-// addCopyFacts adds the new facts of one copy.
+// addCopyFacts adds a reading for each value of one copy that has changed.
 func (f *copyFacts) addCopyFacts(id string, r copies.CopyReport) {
 	t := reflexes.CopyTarget(id)
 	was, known := f.known[id]
@@ -142,7 +143,7 @@ func (f *copyFacts) addCopyFacts(id string, r copies.CopyReport) {
 	add(true, reflexes.AppUptime, reflexes.Float(up))
 }
 
-// addAppFacts adds the changed facts of the apps.
+// addAppFacts adds the number of local copies and their ready ratio, for each app where those have changed.
 func (f *copyFacts) addAppFacts(now map[string][2]int) {
 	for app, n := range now {
 		if f.apps[app] == n {
@@ -184,8 +185,8 @@ func (f *copyFacts) forgetCopy(id string) {
 	f.sense.loop.Forget(t)
 }
 
-// handleEvent passes an event of a copy to the engine. An exit is passed at once, because a rule may react to it. A restart
-// is passed before the next exit, so that it does not trigger the rule again.
+// handleEvent passes a copy's exits and restarts to the rule engine as they happen, so that rules can react quickly. That
+// also keeps them in order: a restart count that arrived after the next exit could trigger the same rule a second time.
 func (s *copySense) handleEvent(e copies.Event, id string) {
 	if d, again := e.Data.(events.AppRestarted); again {
 		s.sendRestartCountToEngine(e.Copy.String(), d.Start-1)
@@ -214,8 +215,8 @@ func (s *copySense) sendRestartCountToEngine(copy string, restarts int) {
 	}})
 }
 
-// sendExitToEngine passes the facts of an exit to the engine, except whether the copy is running. Run emits that fact from the
-// reports.
+// sendExitToEngine passes the details of a copy's exit, such as its exit code, to the rule engine. It omits the first
+// reading, app.running, which the sensor's main loop already supplies.
 func (s *copySense) sendExitToEngine(exit reflexes.Exit) {
 	s.rules.set.Offer(exit.Facts(nil)[1:])
 }

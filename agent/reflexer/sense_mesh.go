@@ -10,11 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// meshEvery is how often the mesh is sampled, besides each change in gossip.
+// meshEvery is how often the state of the mesh is sampled. A change in gossip triggers an extra sample.
 const meshEvery = time.Second
 
-// meshSense emits this host's name and labels, and its view of the mesh: the other hosts from gossip, and the leader from
-// Raft or the leader hint.
+// meshSense is the sensor for this host's view of the mesh: which hosts are up, and whether there is a leader. It also
+// supplies this host's name and labels.
 type meshSense struct {
 	self   *mesh.Self
 	pool   *gossip.Pool
@@ -65,7 +65,8 @@ type leaderView struct {
 	silent time.Duration
 }
 
-// currentLeader returns this host's view of the leader. It reads Raft, or the leader hint on a host without a Raft server.
+// currentLeader returns this host's view of the leader. A host without a Raft server goes by the leader that last answered
+// it.
 func (s *meshSense) currentLeader() leaderView {
 	if node := s.raft.Node(); node != nil {
 		st := node.Status()
@@ -85,7 +86,8 @@ type peerHistory struct {
 	failures int64
 }
 
-// meshFacts turns this host's view of the mesh into facts: changed values, and ages.
+// meshFacts converts this host's view of the mesh into readings for the rule engine. It emits a value only when it has
+// changed, except for the time since the last contact with the leader.
 type meshFacts struct {
 	self    string
 	known   map[meshFactKey]reflexes.Value
@@ -150,7 +152,7 @@ func (f *meshFacts) addLeaderFacts(leader leaderView) {
 	f.facts = append(f.facts, reflexes.Fact{Var: reflexes.LeaderSilent, Target: reflexes.Host(), Value: reflexes.Float(min(silent, f.now).Seconds()), At: f.now})
 }
 
-// addIfChanged adds a fact if its value has changed.
+// addIfChanged queues a reading of a variable, unless its value is the same as last time.
 func (f *meshFacts) addIfChanged(id reflexes.VarID, peer string, v reflexes.Value) {
 	key := meshFactKey{id, peer}
 	if was, ok := f.known[key]; ok && was == v {

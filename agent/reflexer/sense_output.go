@@ -18,8 +18,8 @@ import (
 // scanEvery is how often the new output of copies is matched against the rules' patterns.
 const scanEvery = 250 * time.Millisecond
 
-// outputSense counts the lines of copies that match the patterns of rules. It reads the output only of
-// the copies that such a rule is about.
+// outputSense is the sensor for log output. It counts how many of a copy's log lines match a rule's regular expression. It
+// reads the logs only of copies to which such a rule applies.
 type outputSense struct {
 	self    *mesh.Self
 	store   *output.Store // may be nil
@@ -32,7 +32,7 @@ type outputSense struct {
 type scannedCopy struct {
 	scanner  *output.Scanner
 	pid      int
-	patterns map[reflexes.Target]*linePattern // keyed by the target under which each pattern's match count is reported
+	patterns map[reflexes.Target]*linePattern // keyed by the rule engine's identifier for this combination of copy and pattern
 }
 
 type linePattern struct {
@@ -72,8 +72,9 @@ func (s *outputSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// updatePatterns returns a copy's scan state with the patterns that the rules have for it now, or nil if they have none.
-// before is the previous scan state, and may be nil.
+// updatePatterns collects the log patterns of all rules that apply to a copy, and returns the copy's new scan state. It
+// returns nil if no rule applies. The read position and the counts are carried over from the previous state, if there is
+// one.
 func (s *outputSense) updatePatterns(before *scannedCopy, report copies.CopyReport, rules []*reflexes.Rule) *scannedCopy {
 	target := reflexes.CopyTarget(report.ID.String())
 	patterns := map[reflexes.Target]*linePattern{}
@@ -98,8 +99,8 @@ func (s *outputSense) updatePatterns(before *scannedCopy, report copies.CopyRepo
 	return &scannedCopy{scanner: before.scanner, pid: before.pid, patterns: patterns}
 }
 
-// scan counts the new lines of a copy. After a restart by a reflex the count begins at 0, so that it
-// shows whether the restart has helped. The last lines of a copy that has crashed still count.
+// scan reads a copy's new log lines and counts those that match each pattern. If a rule has restarted the copy, the counts
+// are reset and the old process's lines are ignored, to show whether the restart has helped. A crash does not reset them.
 func (s *outputSense) scan(ctx context.Context, c *scannedCopy, report copies.CopyReport) {
 	now := s.self.Uptime()
 	restarted := c.pid != report.Pid && s.history.causeOfChange(report.ID.String(), now).Kind == reflexes.CauseAct

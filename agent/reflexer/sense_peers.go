@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// peerSense emits the vitals and round-trip times of other hosts. It runs only if a rule reads
-// them, because a large mesh yields many facts.
+// peerSense is the sensor for other hosts' resource usage and round-trip times, as known from gossip. It runs only if a rule
+// needs it, because a large mesh yields many readings.
 type peerSense struct {
 	self *mesh.Self
 	pool *gossip.Pool
@@ -42,7 +42,8 @@ func (s *peerSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// sample returns the facts about other hosts that are newer than the times in emitted, and updates emitted.
+// sample returns the measurements of other hosts that have not been emitted yet. The map holds each host's last emitted
+// timestamps, and is updated in place.
 func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexes.Fact) {
 	now := s.self.Uptime()
 	seen := map[string]bool{}
@@ -60,8 +61,8 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 			}
 			facts = append(facts, reflexes.Fact{Var: id, Target: t, Value: value, At: at})
 		}
-		// The time of one sample jitters, because it is derived from an age. Samples within half a
-		// second count as the same.
+		// Gossip gives only a sample's age, so the timestamp computed here varies slightly from call to call. Treat a sample
+		// as new only if it is more than half a second later than the last one.
 		if v, age, ok := s.pool.Vitals(m.Name); ok && now-age > last[0]+meshEvery/2 {
 			last[0] = now - age
 			add(reflexes.PeerCPU, v.CPU, last[0])
@@ -85,7 +86,8 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 	return facts
 }
 
-// unknownPeerFacts marks the variables of a host as unknown.
+// unknownPeerFacts returns an empty reading for each given variable. That makes the rule engine discard its values for a
+// host that is gone.
 func unknownPeerFacts(host string, now reflexes.Boot, ids []reflexes.VarID) (facts []reflexes.Fact) {
 	for _, id := range ids {
 		facts = append(facts, reflexes.Fact{Var: id, Target: reflexes.Target{Scope: reflexes.ScopePeer, Name: host}, At: now})

@@ -19,13 +19,13 @@ const (
 	// The ingress of another host is polled every requestsEvery, and has requestsTimeout to answer.
 	requestsEvery   = 5 * time.Second
 	requestsTimeout = 2 * time.Second
-	// hostsPerRound limits one poll. It asks up to this many hosts whose ingress has sent requests to local copies, plus up
-	// to this many other hosts in rotation.
+	// hostsPerRound limits how many ingress hosts are polled at once. It applies separately to two groups: the hosts that
+	// are known to send traffic here, and a rotating sample of the rest.
 	hostsPerRound = 16
 )
 
-// requestSense counts the requests to this host's copies, and those that failed. A request may enter at
-// any host, so it asks their ingresses. That needs no leader.
+// requestSense is the sensor for the HTTP error rate of this host's copies. A request may enter the mesh at any host, so the
+// sensor polls the ingress proxies of the other hosts as well as the local one. It needs no leader.
 type requestSense struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -62,7 +62,8 @@ func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// pidsOfRoutedCopies returns the process id of each local copy that has a route, and whose request counts a rule or a user reads.
+// pidsOfRoutedCopies returns the local copies whose HTTP errors should be counted, with their PIDs. A copy qualifies if the
+// ingress serves it and some rule needs its error rate. While a user inspects the variables, no rule is required.
 func (s *requestSense) pidsOfRoutedCopies() map[workload.CopyID]int {
 	routed := map[string]bool{}
 	for _, a := range s.assignments.Current().Assignments {
@@ -112,7 +113,7 @@ func (s *requestSense) readTraffic(ctx context.Context, hosts []gossip.Member) m
 			}
 		})
 	}
-	own, _ := s.local(ctx) // an ingress that does not answer is reported as a trouble elsewhere
+	own, _ := s.local(ctx) // ignore the error: the health of the local ingress is monitored elsewhere
 	asking.Wait()
 
 	readings := map[string][]api.Traffic{s.self.Name: own}

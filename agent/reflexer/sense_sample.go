@@ -12,11 +12,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// maxKeep bounds how long one call of Sample keeps a sense running.
+// maxKeep limits how long a sensor stays on after a single request for its reading.
 const maxKeep = 10 * time.Minute
 
-// Sample returns the current readings of the named senses; it ignores those that run no command. keep is how long those
-// senses then stay running, even if no rule reads them. A sense that has had no reading yet is left out.
+// Sample returns the latest readings of the named user-defined sensors. Only sensors that run a command are supported. It
+// starts them if necessary, and keeps them on for the given time even if no rule needs them. A sensor without a first
+// reading yet is left out.
 func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.SenseSample {
 	facts := map[string]map[reflexes.VarID]reflexes.Fact{}
 	for _, name := range names {
@@ -45,8 +46,8 @@ func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.Sens
 	return out
 }
 
-// commandSenseSample builds the sample of a command sense from its facts. began is when the sense was started. It reports
-// false while the first reading may still come.
+// commandSenseSample converts the latest result of a sensor's command into an API sample: a number, a text or a failure. It
+// returns false if the sensor has only just started and has no result yet.
 func commandSenseSample(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fact, now, began reflexes.Boot) (_ api.SenseSample, ok bool) {
 	status, value, text := facts[reflexes.SenseOK], facts[reflexes.SenseValue].Value, facts[reflexes.SenseText].Value
 	timeout := spec.Timeout.Std() + firstReadingDelay
@@ -65,15 +66,15 @@ func commandSenseSample(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fac
 	return api.SenseSample{Failed: "its command printed nothing"}, true
 }
 
-// senseRequest keeps a user's sense running although no rule reads it.
+// senseRequest keeps a user-defined sensor running for a limited time, even if no rule needs it.
 type senseRequest struct {
 	spec         intent.Sense
 	began, until reflexes.Boot
 	end          *time.Timer
 }
 
-// keepSenseRunning keeps a user-declared sense running until at least now+keep. It returns when the sense was first
-// requested with its current declaration.
+// keepSenseRunning makes a user-defined sensor run for at least the given duration. The result is the time of the first such
+// request since the sensor's declaration last changed.
 func (s *ruleSet) keepSenseRunning(own *senses.Own, spec intent.Sense, now reflexes.Boot, keep time.Duration) (began reflexes.Boot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

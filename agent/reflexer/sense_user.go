@@ -17,10 +17,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/hook"
 )
 
-// senseOutputLimit bounds the output of a sense's command.
+// senseOutputLimit is the maximum number of bytes that the command of a user-defined sensor may print.
 const senseOutputLimit = 4 << 10
 
-// userSenses runs the senses that users declare: commands, files and events.
+// userSenses runs the sensors that users declare in "sense" blocks. Such a sensor runs a command, watches files or
+// subscribes to events.
 type userSenses struct {
 	self     *mesh.Self
 	allowRun bool
@@ -33,17 +34,17 @@ type userSenses struct {
 	declaredSenses map[string]loadedSense // keyed by name; only the goroutine that calls load uses it
 
 	mu          sync.Mutex
-	eventSenses map[string]*senses.Events // the senses that listen to events, by name
+	eventSenses map[string]*senses.Events // the sensors that subscribe to events, by name
 
 }
 
-// loadedSense is a user's sense as it is loaded on this host, with its declaration.
+// loadedSense pairs a user-defined sensor with the declaration that it was built from.
 type loadedSense struct {
 	text  string          // the declaration, as JSON
 	sense senses.Targeted // nil: this host cannot run it
 }
 
-// load replaces the senses by those of the assignments. Only Runtime.Run calls it.
+// load replaces the user-defined sensors with those in the assignments. Only Runtime.Run calls it.
 func (u *userSenses) load(assignments topology.HostAssignments) {
 	next := map[string]loadedSense{}
 	var list []senses.Targeted
@@ -74,7 +75,7 @@ func (u *userSenses) load(assignments topology.HostAssignments) {
 	}
 }
 
-// newSense builds a sense from its declaration.
+// newSense builds a file, event or command sensor from a user's declaration.
 func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 	now := func() reflexes.Boot { return u.self.Uptime() }
 	if len(s.Files) > 0 {
@@ -105,7 +106,7 @@ func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 	return c, nil
 }
 
-// newEventSense builds a sense that listens to events on NATS.
+// newEventSense builds a sensor that subscribes to events on NATS.
 func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	filters := make([]events.Filter, len(s.Events))
 	for i, p := range s.Events {
@@ -133,7 +134,7 @@ func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	return sense, nil
 }
 
-// pruneEventSenses forgets the event senses that are no longer in declared.
+// pruneEventSenses forgets the event sensors whose declaration has been removed or replaced.
 func (u *userSenses) pruneEventSenses(declared map[string]loadedSense) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -144,7 +145,8 @@ func (u *userSenses) pruneEventSenses(declared map[string]loadedSense) {
 	}
 }
 
-// lastEventID returns the id of the last event that a sense received at or before the given time. A time of 0 means now.
+// lastEventID returns the ID of the last event that the named event sensor received at or before the given time. A time of 0
+// means now.
 func (u *userSenses) lastEventID(name string, at reflexes.Boot) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// nextMark is the name suffix of a rule's new version, which is only observed while the former version is in force. No
-	// declared name can have this suffix.
+	// nextMark is appended to the name of a rule's new version until its rollout reaches this host. Meanwhile the old
+	// version stays active, and the new one runs in dry-run mode. Users cannot declare a name with this suffix.
 	nextMark = "+next"
-	// stageScan is the interval at which this host searches for the targets of staged rules. It searches stageScans times
-	// after each change of stage, while the leader chooses a first host.
+	// A new rule is rolled out in stages, beginning on one host. To let the leader choose that host, each host checks
+	// whether it has anything that the rule applies to. It checks once a second, ten times after each change of the rules.
 	stageScan  = time.Second
 	stageScans = 10
-	// repairWindow is how long after a local repair (an action that needs no leader) a failure of this host is blamed on the
-	// rule, if that rule is being rolled out in stages.
+	// repairWindow is how long this host keeps reporting that a rule under rollout has acted without asking the leader. If
+	// the host goes down in that time, the leader takes the new rule to be the cause.
 	repairWindow = time.Minute
 )
 
@@ -38,18 +38,19 @@ type ruleRolloutTracker struct {
 	freeze      Freeze
 	loop        *loop
 	rules       *ruleSet
-	reportNow   chan<- struct{} // cap 1: asks for a report to the leader, because its content has changed
+	reportNow   chan<- struct{} // capacity 1; triggers an immediate host report to the leader
 
 	mu        sync.Mutex
 	failures  map[reflexes.Version]string // the first failure of a version here
-	hasTarget map[reflexes.Version]bool   // for each scanned version: whether it has a target here
-	scanned   map[reflexes.Version]bool   // raw result of the last scan; "no target" enters hasTarget only after a second scan
-	wake      chan struct{}               // cap 1: the stages have changed
+	hasTarget map[reflexes.Version]bool   // whether each rule version applies to anything on this host, as reported to the leader
+	scanned   map[reflexes.Version]bool   // result of the latest scan, including negative results that are not confirmed yet
+	wake      chan struct{}               // capacity 1; signalled when the rules or their rollout state have changed
 
-	repaired map[reflexes.Version]time.Time // when each version was last about to make a local repair
+	repaired map[reflexes.Version]time.Time // when each rule version last prepared an action that needs no leader
 }
 
-// ruleVariant is one version of a declared reflex that this host compiles into a rule.
+// ruleVariant is one version of a rule that this host must load. During a rollout there can be two: the old one and the new
+// one.
 type ruleVariant struct {
 	name   string
 	reflex intent.Reflex
@@ -76,13 +77,13 @@ func ruleVariants(d declaredReflex, stages []topology.RuleStage) []ruleVariant {
 	return []ruleVariant{{name: name, reflex: *st.Former}, {name + nextMark, d.reflex, mine}}
 }
 
-// baseRuleName returns the name of a rule without nextMark, the suffix of a version that is only observed.
+// baseRuleName strips the "+next" suffix, which marks a rule's upcoming version during a rollout.
 func baseRuleName(name string) string { return strings.TrimSuffix(name, nextMark) }
 
-// chainOfBaseRuleNames removes nextMark from all rule names in a chain of rules.
+// chainOfBaseRuleNames strips the "+next" rollout suffix from every name in a string that lists several rules.
 func chainOfBaseRuleNames(chain string) string { return strings.ReplaceAll(chain, nextMark, "") }
 
-// stageOf returns the stage of a rule in the current assignments.
+// stageOf returns how far the rollout of a rule has progressed, or false if the rule is not being rolled out.
 func (s *ruleRolloutTracker) stageOf(rule string) (topology.RuleStage, bool) {
 	for _, st := range s.assignments.Current().Stages {
 		if st.Rule == baseRuleName(rule) {
@@ -114,14 +115,16 @@ func (s *ruleRolloutTracker) whyNotInForce(v reflexes.Version) string {
 	return ""
 }
 
-// noteActionResult records a failed action of a staged rule.
+// noteActionResult marks the rollout of a new rule as failed on this host if the rule's action returned an error. Skipped
+// and cancelled actions do not count.
 func (s *ruleRolloutTracker) noteActionResult(ctx context.Context, o Order, err error) {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotDone) {
 		s.recordFailure(reflexes.Version{Rule: o.Rule, Stage: o.Stage}, "its act failed: "+err.Error())
 	}
 }
 
-// noteOutcome records an outcome that counts against a staged rule.
+// noteOutcome marks the rollout of a new rule as failed on this host if the outcome suggests a bad rule, for example that it
+// has hit its action limit.
 func (s *ruleRolloutTracker) noteOutcome(t ruleOutcome) {
 	v := reflexes.Version{Rule: t.Rule, Stage: t.Stage}
 	switch {
@@ -134,15 +137,16 @@ func (s *ruleRolloutTracker) noteOutcome(t ruleOutcome) {
 	}
 }
 
-// recordIfActionDidNotHelp records that the action of a staged rule has not helped here, while other hosts wait for it.
+// recordIfActionDidNotHelp marks the rollout of a new rule as failed if the rule has triggered on many hosts, and its action
+// has not fixed the problem on this one.
 func (s *ruleRolloutTracker) recordIfActionDidNotHelp(a reflexes.Announcement) {
 	if a.Many && a.Phase == reflexes.PhaseFailed {
 		s.recordFailure(a.Version, reflexes.ReasonCorrelated.String())
 	}
 }
 
-// recordFailure records a failure of a rule version that is on trial on this host. This host holds the version back at once,
-// and a report notifies the leader.
+// recordFailure records that a new rule version has misbehaved on this host during its rollout. That blocks the version's
+// mesh-wide actions here at once, and triggers a report to the leader.
 func (s *ruleRolloutTracker) recordFailure(v reflexes.Version, why string) {
 	if st, staged := s.stageOf(v.Rule); v.Stage == 0 || !staged || !st.InForce || st.Begun != v.Stage {
 		return
@@ -155,8 +159,8 @@ func (s *ruleRolloutTracker) recordFailure(v reflexes.Version, why string) {
 	}
 }
 
-// noteLocalRepair notifies the leader that a rule version in a staged rollout is about to take an action that needs no
-// permit (a local repair). It does not wait for the report to be delivered.
+// noteLocalRepair notifies the leader that a rule under rollout is about to act without asking it first. If the action takes
+// this host down, the leader can then identify the cause. The call does not wait for delivery.
 func (s *ruleRolloutTracker) noteLocalRepair(v reflexes.Version) {
 	if v.Stage == 0 {
 		return
@@ -170,7 +174,8 @@ func (s *ruleRolloutTracker) noteLocalRepair(v reflexes.Version) {
 	s.repaired[v] = time.Now()
 }
 
-// run scans for the targets of staged rules until ctx ends.
+// run checks whether the rules that are being rolled out apply to anything on this host. It repeats that after each change
+// of the rules, until ctx ends.
 func (s *ruleRolloutTracker) run(ctx context.Context) {
 	for looks := stageScans; ; looks-- {
 		wake := time.Hour
@@ -196,7 +201,8 @@ func (s *ruleRolloutTracker) run(ctx context.Context) {
 	}
 }
 
-// findTargets records which staged rules have a target here, and forgets finished stages.
+// findTargets records for each rule under rollout whether it applies to anything on this host, such as a copy or a disk. It
+// also forgets the failures of rollouts that have ended.
 func (s *ruleRolloutTracker) findTargets(ctx context.Context, stages []topology.RuleStage) {
 	asked, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
@@ -210,7 +216,7 @@ func (s *ruleRolloutTracker) findTargets(ctx context.Context, stages []topology.
 				return
 			}
 			if !s.rules.hasVersion(v) {
-				break // the engine has not loaded it yet
+				break // the engine has not loaded this version of the rule yet
 			}
 			has[v] = has[v] || slices.ContainsFunc(list, func(x reflexes.Explanation) bool { return x.State != "disabled" })
 		}
@@ -218,8 +224,8 @@ func (s *ruleRolloutTracker) findTargets(ctx context.Context, stages []topology.
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The senses of a newly loaded rule may not have reported any target yet. So conclude that a rule has no target only on
-	// its second scan.
+	// A rule that has just been loaded may seem to apply to nothing, merely because its sensors have not delivered data yet.
+	// So ignore a negative result from a rule's first scan.
 	scanned := s.scanned
 	s.scanned = maps.Clone(has)
 	maps.DeleteFunc(has, func(v reflexes.Version, found bool) bool {
@@ -238,7 +244,7 @@ func (s *ruleRolloutTracker) findTargets(ctx context.Context, stages []topology.
 	}
 }
 
-// report returns the state of the staged rules for the leader.
+// report returns this host's status for each rule that is being rolled out, to be sent to the leader.
 func (s *ruleRolloutTracker) report() (out []topology.StageObs) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -253,7 +259,8 @@ func (s *ruleRolloutTracker) report() (out []topology.StageObs) {
 	return out
 }
 
-// recheckFreezeAndStage checks the freeze and the rule's stage again, just before a mesh-wide action.
+// recheckFreezeAndStage is the last check before a mesh-wide action. It fails if a user has frozen automatic actions
+// meanwhile, or if this version of the rule is no longer active on this host.
 func (s *ruleRolloutTracker) recheckFreezeAndStage(o Order, app string) error {
 	if err := checkNotFrozen(s.freeze, app, false); err != nil {
 		return err

@@ -26,7 +26,8 @@ const (
 	ThrottlesFile = "throttles.json"
 	// throttleRecheck is how often the throttles are checked when nothing triggers a check.
 	throttleRecheck = 5 * time.Second
-	// unseenTargetGrace is how long after the agent's start a target that the engine has not seen does not count as gone.
+	// unseenTargetGrace gives the rule engine time to rediscover copies, disks and other targets after an agent restart.
+	// Until it has passed, a missing target is assumed to still exist.
 	unseenTargetGrace = time.Minute
 )
 
@@ -34,14 +35,14 @@ const (
 type throttle struct {
 	On     reflexes.Target `json:"on"`
 	Rule   string          `json:"rule"`
-	Target reflexes.Target `json:"target"` // the target for which the rule fired; it may differ from On
+	Target reflexes.Target `json:"target"` // what triggered the rule, such as the host; not necessarily what is throttled
 	Act    reflexes.ActID  `json:"act"`
 	CPU    float64         `json:"cpu,omitempty"`    // cores
 	Memory int64           `json:"memory,omitempty"` // bytes
 	Boot   string          `json:"boot"`
-	Until  reflexes.Boot   `json:"until,omitempty"` // when the throttle expires; 0 means when the rule's incident ends
-	// Pid is the throttled process of a copy, whose restart ends the throttle. The throttle of a unit outlives its
-	// processes.
+	Until  reflexes.Boot   `json:"until,omitempty"` // when the throttle expires; 0 means when the rule's condition clears
+	// Pid is the main process of a throttled copy. The throttle ends when that process exits. It is 0 for a systemd unit,
+	// whose throttle survives restarts.
 	Pid   int    `json:"pid,omitempty"`
 	Start uint64 `json:"start,omitempty"` // start time of the process, as the kernel reports it
 }
@@ -69,7 +70,7 @@ type throttles struct {
 	log         *slog.Logger
 
 	path      string
-	startedAt reflexes.Boot // when the agent began
+	startedAt reflexes.Boot // the host's uptime when the agent started
 	wake      chan struct{} // cap 1: a throttle may have ended
 	pid1      unitThrottler
 
@@ -131,7 +132,8 @@ func (t *throttles) throttleCopy(ctx context.Context, id workload.CopyID, o Orde
 	return t.add(ctx, one, o)
 }
 
-// add saves and applies a throttle with the limits of an order.
+// add fills in a throttle with the CPU and memory limits that the action specifies. It saves the throttle to disk, and then
+// applies it.
 func (t *throttles) add(ctx context.Context, one throttle, o Order) error {
 	args, err := o.Do.Throttle()
 	if err != nil {
@@ -150,7 +152,7 @@ func (t *throttles) add(ctx context.Context, one throttle, o Order) error {
 	t.list = append(t.list, one)
 	if err = t.save(); err == nil {
 		if err = t.apply(ctx, one.On); err == nil {
-			t.checkSoon() // the incident may have ended meanwhile
+			t.checkSoon() // the rule's condition may have cleared meanwhile
 			return nil
 		}
 	}
@@ -257,15 +259,17 @@ func (t *throttles) reconcile(ctx context.Context) time.Duration {
 		return time.Hour
 	}
 	t.mu.Lock()
-	seen := slices.Clone(t.list) // copy the list first, so that no throttle is judged by rule states older than itself
+	// Snapshot the throttles before querying the rules. A throttle added after the query could otherwise be lifted on the
+	// basis of stale information.
+	seen := slices.Clone(t.list)
 	t.mu.Unlock()
 	list, known := t.rules.ruleStates(ctx)
 	active, rules := t.rules.openIncidents(list)
 	return t.expireAndApply(ctx, seen, func(one throttle, now reflexes.Boot) bool { return t.hasEnded(one, now, active, rules, known) })
 }
 
-// expireAndApply ends the throttles that are listed in seen and for which the callback over returns true. It then applies
-// all pending changes, and returns the time until the next check.
+// expireAndApply removes each candidate throttle that the callback reports as ended. It then applies all pending changes of
+// limits, and returns the time until the next check.
 func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over func(one throttle, now reflexes.Boot) bool) time.Duration {
 	now := t.self.Uptime()
 	t.mu.Lock()
@@ -292,7 +296,8 @@ func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over fu
 			delete(t.needsApply, on) // the copy has left this host
 		}
 	}
-	// Save last: the record must survive a crash until the driver has lifted the limit.
+	// Remove ended throttles from the state file only after their limits have been lifted. A crash in between would
+	// otherwise leave a limit in place that the agent no longer knows about.
 	if t.fileStale && len(t.needsApply) == 0 {
 		if err := t.save(); err != nil {
 			t.log.Warn("save throttle state", "error", err)
@@ -302,8 +307,8 @@ func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over fu
 	return wake
 }
 
-// hasEnded reports whether a throttle should be lifted. A freeze delays a throttle's expiry, but not its end by the removal
-// of its rule.
+// hasEnded reports whether a throttle should be lifted. It always should once its process has exited or its rule has been
+// deleted. It also ends when it expires or the rule's condition clears, but not while the mesh is frozen.
 func (t *throttles) hasEnded(one throttle, now reflexes.Boot, active map[ruleTarget]bool, rules map[string]bool, known bool) bool {
 	if one.On.Scope != reflexes.ScopeUnit {
 		if st, err := program.ReadStat(one.Pid); err != nil || st.Start != one.Start || !st.Running() {
@@ -357,7 +362,7 @@ func (t *throttles) describe(rule string, target reflexes.Target) (out []string)
 	return out
 }
 
-// checkThrottle validates the limits of a throttle action. can is the driver's or systemd's test of whether it supports
+// checkThrottle validates the CPU and memory limits of a throttle action. The callback checks that this host can enforce
 // them.
 func checkThrottle(do intent.Action, can func(workload.Throttle) error) error {
 	t, err := do.Throttle()

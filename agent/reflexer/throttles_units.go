@@ -53,8 +53,8 @@ func (t *throttles) recordUnitSettings(unit string, h systemd.UnitHold) {
 	t.units[unit] = h
 }
 
-// recheckUnits periodically marks throttled units as due, because a reload or an operator may
-// undo their limits. The caller holds mu.
+// recheckUnits periodically schedules the limits of throttled systemd units to be applied again, because a daemon reload or
+// an operator may have undone them. The caller holds mu.
 func (t *throttles) recheckUnits(now reflexes.Boot) {
 	if now-t.unitsCheckedAt < throttleRecheck {
 		return

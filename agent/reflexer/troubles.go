@@ -11,7 +11,7 @@ import (
 
 // troubleList holds the rules of this host that need an operator's attention. It is safe for concurrent use.
 type troubleList struct {
-	reportNow chan<- struct{} // cap 1: asks for a report to the leader, because its content has changed
+	reportNow chan<- struct{} // capacity 1; triggers an immediate host report to the leader
 
 	mu    sync.Mutex
 	found []api.ReflexTrouble
@@ -52,7 +52,8 @@ func (r *Runtime) Troubles() []api.ReflexTrouble {
 	return api.BoundReflexTroubles(list)
 }
 
-// reportCordons passes on the rules that cordon this host, by the names that users know.
+// reportCordons calls Config.Cordon with the names of the rules that cordon this host. It strips the internal rollout suffix
+// from the names.
 func (r *Runtime) reportCordons(rules []string) {
 	if r.cfg.Cordon == nil {
 		return
@@ -63,5 +64,6 @@ func (r *Runtime) reportCordons(rules []string) {
 	r.cfg.Cordon(slices.Compact(rules))
 }
 
-// Undecided reports whether the engine cannot tell yet if a rule's trouble from before the agent's start still exists.
+// Undecided reports whether the list of rule problems may still be incomplete after an agent restart. That is the case until
+// the rules that had a problem before the restart have been evaluated again.
 func (r *Runtime) Undecided() bool { return r.loop.undecided.Load() }

@@ -9,18 +9,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// hearAllPhases is how long a newly started agent must listen to gossip until it has heard the rule phases of every host.
+// hearAllPhases is how long a newly started agent needs to learn from gossip which other hosts are acting on which rules.
 const hearAllPhases = reflexes.PhaseRepeat + budgetListen
 
-// ruleTurnTaking exchanges the phases of rules between the engine and gossip, so that hosts take turns to act on the same rule.
-// Two versions of a rule share their turns.
+// ruleTurnTaking keeps hosts from all acting at once when the same rule triggers on many of them. It gossips this host's
+// progress with each rule, and gives the engine the progress of the other hosts. The old and the new version of a rule count
+// as one rule.
 type ruleTurnTaking struct {
 	pool    *gossip.Pool
 	revoked func(hostID string) bool // reports whether a host was removed from the mesh
 	started time.Time
 }
 
-// announceRulesWantingToAct gossips which rules want to act here.
+// announceRulesWantingToAct gossips the names of the rules that have triggered on this host and are waiting to act.
 func (t *ruleTurnTaking) announceRulesWantingToAct(rules []string) {
 	for i := range rules {
 		rules[i] = baseRuleName(rules[i])
@@ -32,8 +33,8 @@ func (t *ruleTurnTaking) announcePhase(a reflexes.Announcement) {
 	t.pool.AnnouncePhase(baseRuleName(a.Rule), uint8(a.Phase))
 }
 
-// addOtherHostsProgress fills in the fields of an Authority that describe how far other hosts have got with the firing's
-// rule, according to gossip.
+// addOtherHostsProgress looks up in gossip which other hosts have triggered the same rule, and how far their actions have
+// got. It adds that to the safety checks, so that the engine can decide whether it is this host's turn.
 func (t *ruleTurnTaking) addOtherHostsProgress(f reflexes.Firing, a *reflexes.Authority) {
 	rule := baseRuleName(f.Rule)
 	a.SameRule = 1 + t.pool.PendingHosts(rule)
@@ -42,7 +43,8 @@ func (t *ruleTurnTaking) addOtherHostsProgress(f reflexes.Firing, a *reflexes.Au
 		a.Others = append(a.Others, reflexes.HostPhase{Host: heard.Host, Phase: reflexes.Phase(heard.Phase), Before: heard.Before})
 	}
 
-	// An action that takes its host off the network cannot announce its failure, so an unreachable host counts as lost.
+	// This host may be waiting for other hosts to finish the same action. If the action has knocked one of them off the
+	// network, that host cannot report the failure. So mark an awaited host as lost once it is unreachable.
 	a.CutOff = len(f.Awaited) > 0 && !t.reachesAnotherHost()
 	for _, host := range f.Awaited {
 		heard := slices.ContainsFunc(a.Others, func(other reflexes.HostPhase) bool { return other.Host == host })

@@ -36,7 +36,7 @@ type webhookSender struct {
 // webhook is one event that is queued for delivery to one URL.
 type webhook struct {
 	url          string
-	rule, target string // the rule and target that the event is about
+	rule, target string // the rule that fired, and what it fired on, such as a copy
 	id, chain    string // the event's ID, and the chain of rules that led to the event
 	body         []byte
 	customBody   bool // body is the rule's own JSON, not the event
@@ -48,7 +48,7 @@ func newWebhookSender(failed func(webhook, error)) *webhookSender {
 	return &webhookSender{send: send, pause: webhookPause, failed: failed, queue: make(chan webhook, webhookQueueSize)}
 }
 
-// enqueue queues an event for each webhook of its step. It never blocks.
+// enqueue queues the event of a finished action for each webhook that the rule attaches to that action. It never blocks.
 func (w *webhookSender) enqueue(e events.Event, t ruleOutcome) {
 	for _, a := range t.Tells {
 		if a.Op != "webhook" {

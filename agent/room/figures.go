@@ -29,8 +29,8 @@ func statfs(dir string) (diskStats, error) {
 	}, nil
 }
 
-// A disk counts as full if its free space is below fullBelow bytes or 1/64 of its size, whichever is less. It stays full
-// until twice as much is free. The same applies to inodes, with filesBelow.
+// A disk counts as full when less than 4 MiB or fewer than 64 inodes are free. On a tiny file system, each threshold is
+// capped at 1/64 of the total. The disk stays full until twice the threshold is free.
 const (
 	fullBelow  = 4 << 20
 	filesBelow = 64

@@ -18,8 +18,8 @@ import (
 
 const (
 	checkEvery = 2 * time.Second
-	// One check in probeEveryChecks also calls probeDisk. The disk counts as hung if a check takes hangSteps times
-	// checkEvery. That limit is generous, because a busy disk may need several seconds for a flush.
+	// Every second check also probes the device itself. The disk counts as hung if a check has not returned after nine check
+	// intervals. That limit is generous, because a busy disk may need several seconds for a flush.
 	probeEveryChecks = 2
 	hangSteps        = 9
 	// testWriteEvery is how often a test write is made on a disk that seems healthy, because statfs does not show an
@@ -28,16 +28,16 @@ const (
 	testWriteEvery = time.Minute
 	idleTestEvery  = time.Hour
 	idleBytes      = 1 << 20
-	// minFreeForSpares is how many bytes must be free for spare files to be created.
+	// minFreeForSpares is how many bytes must be free before the agent sets space aside for use on a full disk.
 	minFreeForSpares = 32 << 20
-	growthReserve    = 4 << 20 // bytes by which each of Config.Grows can grow on a full disk
+	growthReserve    = 4 << 20 // bytes preallocated for each file that must stay writable on a full disk
 )
 
 // Change reports that the disk has begun to refuse writes, does so for another reason, or has recovered.
 type Change struct {
 	Why   string        // why the disk refuses writes; empty: it has recovered
 	Free  int64         // bytes that are free
-	After time.Duration // on recovery: how long it refused writes
+	After time.Duration // how long writes were failing; set only when the disk has recovered
 }
 
 // Config configures a Watch. Dir and Changed are required.
@@ -46,7 +46,7 @@ type Config struct {
 	Grows   []string     // files below Dir that must be able to grow on a full disk
 	Changed func(Change) // called from Run
 	Logger  *slog.Logger // default: none
-	// Low is called at each check while the disk is low on space, with the bytes that it lacks. It must not block.
+	// Low is called at each check while the disk is low on space, with the number of bytes to free. It must not block.
 	Low func(lacks int64)
 	// Fault is for tests. It is called in each check, and its error counts as the error of a write.
 	Fault func() error
@@ -62,7 +62,7 @@ type Watch struct {
 	refused chan struct{} // cap 1: a write was refused
 	why     atomic.Pointer[string]
 
-	// Only the one running check uses these fields.
+	// These fields need no lock: only check uses them, and two checks never overlap.
 	checks  int
 	triedAt time.Time
 	wroteAt time.Time // the last test write
@@ -131,7 +131,9 @@ func (w *Watch) Run(ctx context.Context) error {
 				return nil
 			case found = <-looked:
 				waits = false
-			case <-time.After(checkEvery): // counts steps and not time, so that a pause of the agent does not look like a hung disk
+			// Count timer expirations rather than elapsed time. If the agent was suspended for a while, that counts only
+			// once and does not look like a hung disk.
+			case <-time.After(checkEvery):
 				if steps++; steps == hangSteps {
 					change(durable.Hangs, free)
 				}
@@ -161,7 +163,8 @@ type checkResult struct {
 	why string // why the disk refuses writes
 }
 
-// check examines the file system, which may block for ever. If doubted is set, it makes a test write.
+// check finds out whether the file system accepts writes. It may block for ever on a hung disk. It makes an actual test
+// write only occasionally, unless forceWrite is true.
 func (w *Watch) check(doubted bool) checkResult {
 	f, err := w.cfg.stat(w.cfg.Dir)
 	if err != nil {
@@ -183,8 +186,8 @@ func (w *Watch) check(doubted bool) checkResult {
 	return checkResult{f, why}
 }
 
-// testWrite makes a test write, unless the disk is idle and not doubted, and then creates the spare files. It returns why
-// the disk refused the write, or "".
+// testWrite tries a real write, and returns why it failed, or "". On an idle disk it mostly skips the write, unless
+// forceWrite is true. If there is enough free space, it also sets some aside for use on a full disk.
 func (w *Watch) testWrite(f diskStats, doubted bool) string {
 	var err error
 	if doubted || time.Since(w.wroteAt) >= idleTestEvery || max(f.free-w.free, w.free-f.free) >= idleBytes {

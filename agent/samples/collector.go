@@ -23,13 +23,14 @@ const (
 	askWindow = 500 * time.Millisecond
 )
 
-// Collector gathers and caches, at the leader, the measured values that one live program reads. It is not safe for
-// concurrent use, and starts no goroutine that outlives a call.
+// Collector polls the hosts for the metrics that a user's controller program needs, such as an autoscaler, and caches them.
+// It runs on the leader. It is not safe for concurrent use, and starts no goroutine that outlives a call.
 type Collector struct {
 	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)
 	readings map[source]*reading // only those that the last Collect needed
 
-	// These fields describe the last Collect. Readings before oldest were stale.
+	// These fields remember the last call of Collect: the queries, where each was answered from, and the cutoff time for
+	// stale data.
 	reads   []intent.Read
 	sources map[intent.Read][]source
 	oldest  time.Time
@@ -41,12 +42,11 @@ func NewCollector(ask func(ctx context.Context, host string, req api.SampleReque
 	return &Collector{ask: ask}
 }
 
-// Collect asks the hosts that measure the reads, unless it has asked them within the polling interval, and returns the
-// current values. It takes at most two seconds. The caller must not change the samples.
+// Collect returns the current samples for the given metric queries. It polls the hosts that have the data, unless their
+// cached answers are recent enough. It takes at most two seconds. The caller must not modify the samples.
 //
-// Each read that hosts measure has an entry in values, or an entry in why that explains its absence. A read of a rate has
-// both until a second reading gives one of its samples a Rate. The samples of a metric have a Rate only if the caller also
-// asks for that metric's rate.
+// The second result explains each metric that is unavailable. A rate needs two measurements, so until the second one
+// arrives, it appears in both maps. Sample.Rate is set only for metrics whose rate is queried.
 func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, why map[intent.Read]string) {
 	sources, why := findSources(reads, state, obs)
 	needed := map[source]bool{} // the sources to read; true if a source's rates are needed too
@@ -84,7 +84,8 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 	return values, why
 }
 
-// pollDueHosts asks each host that has a reading due for all of its readings. It begins with the hosts that have waited longest.
+// pollDueHosts polls each host that has an outdated value, beginning with those polled longest ago. A single request fetches
+// all the values needed from a host.
 func (c *Collector) pollDueHosts(ctx context.Context, hosts map[string][]*reading, interval, validity time.Duration) {
 	begun := time.Now()
 	var due []*reading // for each host, the reading that has waited longest
@@ -132,8 +133,8 @@ func sampleRequest(list []*reading, keep time.Duration) api.SampleRequest {
 	return api.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
 }
 
-// findSources returns, for each value that a program reads and hosts measure, the hosts or copies to get it from, in a fixed
-// order. For a value without any source, it returns the reason in why.
+// findSources determines which hosts or copies must be polled for each metric query, in a fixed order. If a query has no
+// source, the second map says why.
 func findSources(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
 	sources, why = map[intent.Read][]source{}, map[intent.Read]string{}
 	ready := sync.OnceValue(func() map[string][]source { return readyCopies(state, obs) })

@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	rateSpan  = 30 * time.Second // time span over which rates are computed, unless a reading stays valid for longer
+	rateSpan  = 30 * time.Second // time window for rates; it is longer in a large mesh, which is polled less often
 	maxPoints = 32               // maximum number of points kept for one series, however often its host is asked
 	mebibyte  = 1 << 20
 )
 
-// source is one value at one place: a sense or an app's traffic on a host, or a metric, the CPU or the memory of one copy.
+// source identifies one metric at one place, such as the CPU usage of a particular copy or the request count of an app at
+// one host's ingress.
 type source struct {
-	read   intent.Read // the read as it is sent to the host: Host is empty, and a rate is replaced by its metric
+	read   intent.Read // the query to send to the host; for a rate, it asks for the underlying counter
 	host   string
 	n, pid int // the copy's number and process ID; a new process is a new source
 }
@@ -38,12 +39,12 @@ func (s source) String() string {
 // reading holds the last request to a source and its latest samples. Its methods read no clock.
 type reading struct {
 	source
-	needsRates bool      // the program reads a rate that is computed from this source
+	needsRates bool      // some query needs this value's rate of change, so a history must be kept
 	askedAt    time.Time // when the source was last asked
 	failure    string    // why the last request gave no reading
 
 	at       time.Time // time of the last successful reading, which the fields below describe
-	since    time.Time // the start of the copy's process
+	since    time.Time // start time of the copy's process, to detect a restart
 	samples  []intent.Sample
 	whyEmpty string                    // why there are no samples
 	points   map[string][]counterPoint // recent values of each series; kept only if needsRates is set
@@ -101,7 +102,8 @@ func (r *reading) record(answer api.Samples, err error, now time.Time, span time
 	r.storeSamples(list, now.Add(-span))
 }
 
-// storeSamples sorts and labels the samples of a reading, and computes their rates since oldest.
+// storeSamples sorts the new samples and labels them with their host and copy. If rates are needed, it computes them over
+// the time since windowStart.
 func (r *reading) storeSamples(list []intent.Sample, oldest time.Time) {
 	series := map[string]intent.Sample{}
 	for _, s := range list {
@@ -127,8 +129,8 @@ func (r *reading) storeSamples(list []intent.Sample, oldest time.Time) {
 	}
 }
 
-// addPoint appends p to the recent points of a counter, and drops those before oldest. It returns the points, and their rate
-// per second to four significant digits.
+// addPoint appends a point to a counter's history, and drops the points before windowStart. It returns the history, and its
+// rate per second to four significant digits.
 func addPoint(points []counterPoint, p counterPoint, oldest time.Time) (_ []counterPoint, rate *float64) {
 	if len(points) > 0 && p.value < points[len(points)-1].value {
 		points = nil
@@ -143,8 +145,8 @@ func addPoint(points []counterPoint, p counterPoint, oldest time.Time) (_ []coun
 	return points, rate
 }
 
-// combineReadings returns the samples of a read from all its sources, or why the value is missing. Readings before oldest
-// are stale.
+// combineReadings merges the samples from all the hosts or copies that a query covers. If the data of any of them is older
+// than the cutoff, it returns no samples. The string explains a missing or incomplete result.
 func combineReadings(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
 	if read.OfIngress() {
 		return combineTraffic(read, sources, readings, oldest)

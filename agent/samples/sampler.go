@@ -1,6 +1,6 @@
-// Package samples measures the values that live programs read: metrics, CPU, memory and requests of
-// apps, and the senses of users. A Sampler measures on each host, and only on request. A Collector asks
-// the hosts from the leader and keeps their readings.
+// Package samples supplies metrics to users' controller programs, such as autoscalers. It covers an app's Prometheus
+// metrics, CPU, memory and HTTP traffic, and the readings of user-defined sensors. Each host has a Sampler, which measures
+// on request. On the leader, a Collector polls the hosts and caches their answers.
 package samples
 
 import (
@@ -15,14 +15,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Sampler measures the values that live programs read on one host, when the leader asks. It is safe for concurrent use.
+// Sampler measures metrics on this host when the leader asks for them, for example for an autoscaler. It is safe for
+// concurrent use.
 type Sampler struct {
 	HostAddr    func() string
 	Assignments func() topology.HostAssignments
 	Reports     func() []copies.CopyReport
 	Measure     func([]copies.CopyReport) []api.CopyUsage
 	Traffic     func(context.Context) ([]api.Traffic, error) // returns the request counters of this host's ingress
-	// Senses returns the readings of the named senses. keep is how long those senses must stay running.
+	// Senses returns the readings of the named user-defined sensors, and keeps those sensors running for the given duration.
 	Senses  func(names []string, keep time.Duration) map[string]api.SenseSample
 	Scrapes *Scrapes
 }

@@ -24,15 +24,17 @@ import (
 )
 
 const (
-	sampleTimeout = time.Second      // time limit for sampling all copies of a host; shorter than askTimeout
-	scrapeTimeout = 10 * time.Second // time limit for one scrape, which may outlast its request and serve a later one
-	maxBody       = 16 << 20         // maximum size of one scraped page, in bytes
-	maxLine       = 4 << 10          // maximum length of the line of a wanted series, in bytes
-	maxSeries     = 500              // maximum number of series of one metric in one copy
+	sampleTimeout = time.Second // time limit for sampling all copies of a host; shorter than askTimeout
+	// scrapeTimeout limits one scrape. A scrape that is too slow for the current request continues in the background, and
+	// the next request uses its result.
+	scrapeTimeout = 10 * time.Second
+	maxBody       = 16 << 20 // maximum size of one scraped page, in bytes
+	maxLine       = 4 << 10  // maximum length of the line of a wanted series, in bytes
+	maxSeries     = 500      // maximum number of series of one metric in one copy
 )
 
-// scrapeCopy reads the named metrics from each port of a copy that has a scrape path. If not all series of a metric could be
-// read, failed has the reason under its name.
+// scrapeCopy scrapes the named Prometheus metrics from each of a copy's metrics endpoints. It returns the samples, and an
+// error message for each metric that could not be read completely. Both maps are keyed by metric name.
 func scrapeCopy(ctx context.Context, addrs []string, ports map[string]int, declared map[string]intent.Port, names []string) (found map[string][]intent.Sample, failed map[string]string) {
 	wanted := wantedMetrics{}
 	for _, name := range names {
@@ -64,7 +66,8 @@ func scrapeCopy(ctx context.Context, addrs []string, ports map[string]int, decla
 	return found, failed
 }
 
-// scrapePort fetches one page of metrics and passes it to wanted. It connects to the first of addrs that accepts.
+// scrapePort fetches one Prometheus endpoint and collects the lines of the wanted metrics. It tries the given addresses in
+// order until one accepts the connection.
 func scrapePort(ctx context.Context, addrs []string, port int, path string, wanted wantedMetrics) (err error) {
 	defer func() {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
@@ -160,7 +163,8 @@ func (l *metricLines) parse(name string) (list []intent.Sample, err error) {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(bytes.NewReader(l.text))
 	if fault, ok := errors.AsType[expfmt.ParseError](err); ok {
-		return nil, errors.New(clip.Text(fault.Msg)) // drop the line number, which refers to the filtered text and not to the page
+		// Omit the line number. The parser saw only this metric's lines, so the number would not match the app's response.
+		return nil, errors.New(clip.Text(fault.Msg))
 	}
 	for _, m := range families[name].GetMetric() {
 		s := intent.Sample{Value: m.GetUntyped().GetValue(), Labels: map[string]string{}}

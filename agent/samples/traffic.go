@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// trafficSources returns a source for each host with a working ingress. One reading serves both the requests and the
-// latency.
+// trafficSources lists the hosts to poll for an app's HTTP traffic: all those with a working ingress. Queries for the
+// request rate and for the latency use the same sources.
 func trafficSources(read intent.Read, state *topology.State, obs topology.Observations) (list []source, why string) {
 	switch app, ok := state.App(read.App); {
 	case !ok:
@@ -37,7 +37,8 @@ type trafficWindow struct {
 	steps []trafficStep
 }
 
-// sum returns the requests of all steps. Hanging and Open are those of the last reading.
+// sum adds up the request counts over the whole window. The counts of requests in flight are gauges, so for those it takes
+// the latest value.
 func (w trafficWindow) sum() (all api.Traffic) {
 	for _, step := range w.steps {
 		all = all.Plus(step.Traffic)
@@ -52,7 +53,8 @@ type trafficStep struct {
 	api.Traffic
 }
 
-// recordTraffic stores the counters of an ingress as a new step, and drops the steps before oldest.
+// recordTraffic takes an ingress's cumulative request counters, and appends their increase since the last poll to the
+// sliding window. It drops the intervals that began before windowStart.
 func (r *reading) recordTraffic(all []api.Traffic, now, oldest time.Time) {
 	var own []api.Traffic
 	for _, t := range all {
@@ -95,7 +97,9 @@ func combineTraffic(read intent.Read, sources []source, readings map[source]*rea
 		for digit := 1; digit < len(rates); digit++ {
 			list = append(list, intent.Sample{Labels: map[string]string{"code": strconv.Itoa(digit) + "xx"}, Value: roundSignificant(rates[digit])})
 		}
-		if all.Open > 0 { // divide by the full rateSpan, or at first long polls would look like a burst of requests
+		// Count requests that are still open, such as long polls, as traffic too. Always divide by the full window length: a
+		// window that has only just begun would make them look like a burst.
+		if all.Open > 0 {
 			list = append(list, intent.Sample{Labels: map[string]string{"code": "open"}, Value: roundSignificant(float64(all.Open) / rateSpan.Seconds())})
 		}
 		return list, ""

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Understated reports whether the values of the last Collect may understate the load of an app, as they do when the load
-// overwhelms the app. If so, the returned hold gives the reason not to scale the app down.
+// Understated reports whether the collected metrics may show less load than an app really has. That happens under overload,
+// when scrapes fail or copies become unready. If so, the first result explains why the app must not be scaled down.
 func (c *Collector) Understated(app string, state *topology.State, obs topology.Observations) (topology.Hold, bool) {
 	hold := func(kind topology.HoldKind, format string, args ...any) (topology.Hold, bool) {
 		return topology.Hold{Kind: kind, App: app, Why: fmt.Sprintf(format, args...)}, true
@@ -42,7 +42,8 @@ func (c *Collector) Understated(app string, state *topology.State, obs topology.
 	return topology.Hold{}, false
 }
 
-// FailedScrape reports whether the last Collect lacks a metric because a scrape fails, and returns a hold with the reason.
+// FailedScrape reports whether a Prometheus metric is currently missing because scraping it fails. If so, the first result
+// describes the failure for the user.
 func (c *Collector) FailedScrape() (topology.Hold, bool) {
 	for _, read := range c.reads {
 		if read.Topic != intent.TopicMetric && read.Topic != intent.TopicRate {
@@ -55,7 +56,8 @@ func (c *Collector) FailedScrape() (topology.Hold, bool) {
 	return topology.Hold{}, false
 }
 
-// holdForFailedRead reports whether a source of the read has failed and has no recent value, and returns a hold with the reason.
+// holdForFailedRead reports whether a query lacks current data because polling one of its hosts or copies fails. If so, the
+// first result describes the failure for the user.
 func (c *Collector) holdForFailedRead(read intent.Read) (topology.Hold, bool) {
 	for _, from := range c.sources[read] {
 		if r := c.readings[from]; r.at.Before(c.oldest) && r.failure != "" {

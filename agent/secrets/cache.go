@@ -45,7 +45,7 @@ type Cache struct {
 	wanted  []topology.SecretRef
 	values  map[topology.SecretRef][]byte
 	lost    map[topology.SecretRef]bool
-	unsaved bool                            // the files differ from values or masks
+	unsaved bool                            // there are changes in memory that have not been written to disk yet
 	byApp   map[string][]topology.SecretRef // the wanted secrets, grouped by the app that declares them
 	specs   map[string]intent.App           // declarations of the apps in byApp
 	masks   map[string]*mask                // masks that hide secret values in each app's output, by app
@@ -93,7 +93,8 @@ func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 	delete(c.lost, ref)
 }
 
-// Want sets the values that the host's assignments name, and drops all others.
+// Want updates the list of secrets to cache from the host's assignments. Missing values are fetched in the background, and
+// values that are no longer needed are dropped.
 func (c *Cache) Want(s topology.HostAssignments) {
 	refs, byApp, specs := s.Secrets, map[string][]topology.SecretRef{}, map[string]intent.App{}
 	for _, ref := range refs {
@@ -168,8 +169,9 @@ func (c *Cache) Run(ctx context.Context) error {
 	}
 }
 
-// update fetches the missing values and saves the file. It wakes waiting copies only after the write, so that a host
-// that loses power can start them again. If the write fails, it wakes them anyway.
+// update fetches the missing secret values, saves them, and then wakes the copies that wait for them. Saving comes first, so
+// that a copy that has started can start again after a power cut without reaching a voter. A failed save does not hold the
+// copies back.
 func (c *Cache) update(ctx context.Context) (err error) {
 	var got []api.SecretValue
 	if missing := c.missingValues(); len(missing) > 0 {

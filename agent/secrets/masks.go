@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// masksFile is the stored form of the masks that hide secret values in output. It has a mask for each app that has copies or
-// output on this host.
+// masksFile is the on-disk form of the data for redacting secrets from logs. It has an entry for each app that has copies or
+// logs on this host.
 type masksFile struct {
 	Apps map[string]storedMask `json:"apps"`
 }
@@ -34,7 +34,8 @@ func (c *Cache) Redact(app, text string) string {
 	return m.redact(text)
 }
 
-// loadMasks reads the masks, and leaves out those of apps whose output is gone.
+// loadMasks reads the stored fingerprints with which secrets are redacted from logs. It skips the apps whose logs have been
+// deleted.
 func (c *Cache) loadMasks() error {
 	var file masksFile
 	err := durable.ReadOrSetAside(c.cfg.MasksPath, fileFormat, &file, c.cfg.Logger, "logs shows former values of secrets that copies have printed")
@@ -47,7 +48,8 @@ func (c *Cache) loadMasks() error {
 	return err
 }
 
-// dropMasks deletes the mask of each app that has no output, and is in neither c.byApp nor next. The caller holds mu.
+// dropMasks forgets the redaction fingerprints of apps that no longer need them. An app needs them while it has logs on this
+// host, or uses a secret in the old or the new assignments. The caller holds mu.
 func (c *Cache) dropMasks(next map[string][]topology.SecretRef) {
 	for app := range c.masks {
 		if c.byApp[app] == nil && next[app] == nil && !c.cfg.HasOutput(app) {
@@ -77,8 +79,9 @@ func (c *Cache) updateMasks() {
 	}
 }
 
-// publicDeclarationText returns the parts of an app's declaration that everyone who may read the app can see. A secret value that
-// occurs in them is not masked, because the mask would garble the output and reveal the value.
+// publicDeclarationText returns the non-secret strings of an app's declaration, such as its name and command line. A secret
+// that occurs in them must not be redacted. For example, if the password equals the user name, seeing that name redacted in
+// the logs would give the password away.
 func publicDeclarationText(app intent.App) string {
 	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir}, app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)))
 	for _, c := range app.Checks {
@@ -87,7 +90,7 @@ func publicDeclarationText(app intent.App) string {
 	for _, v := range app.Volumes {
 		texts = append(texts, v.Path)
 	}
-	for i, text := range texts { // blank out placeholders, so that the names of secrets do not count as declared text
+	for i, text := range texts { // remove ${...} placeholders, so that only literal text is compared with secrets
 		texts[i], _ = intent.Expand(text, func(string) (string, error) { return "\x00", nil })
 	}
 	return strings.Join(texts, "\x00")

@@ -12,13 +12,14 @@ const (
 	// minMasked is the length of the shortest text that is masked. Shorter ones occur by chance, and masking those would
 	// reveal the value.
 	minMasked = 6
-	// maxFormer is how many lines of an app's former values stay masked.
+	// maxFormer limits how many fingerprints of replaced secrets are kept for each app. They keep old values redacted in
+	// older logs.
 	maxFormer = 1024
 )
 
 // fingerprint recognises one line of a secret value without containing it. Output is masked line by line.
 type fingerprint struct {
-	Name   string `json:"name"` // name of the secret that the line belongs to
+	Name   string `json:"name"` // name of the secret, shown in place of the redacted text
 	Length int    `json:"length"`
 	Bucket byte   `json:"bucket"`
 	Sum    uint64 `json:"sum"`
@@ -63,8 +64,8 @@ func fingerprints(salt []byte, name string, value []byte) (list []fingerprint) {
 	return list
 }
 
-// withCurrentFingerprints returns a mask for the lines in current, and for the latest maxFormer other lines of m. It returns m
-// itself if nothing changes.
+// withCurrentFingerprints returns a redactor that hides the app's current secrets, given by their fingerprints. It still
+// hides earlier values too, up to the limit maxFormer. If nothing changes, it returns the receiver.
 func (m *mask) withCurrentFingerprints(current []fingerprint) *mask {
 	isCurrent := make(map[fingerprint]bool, len(current))
 	for _, f := range current {

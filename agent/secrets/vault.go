@@ -98,7 +98,8 @@ func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
 	}
 }
 
-// Values decrypts the secrets in wanted that the copies on host use. It omits a value that this voter cannot provide yet.
+// Values decrypts the requested secrets for a host. It returns only secrets that the host's copies use, and omits any that
+// this voter cannot provide yet.
 func (v *Vault) Values(ctx context.Context, host string, wanted []topology.SecretRef) ([]api.SecretValue, error) {
 	node := v.cfg.Mesh.Raft.Node()
 	if node == nil || !mesh.FreshVoter(node.Status()) {

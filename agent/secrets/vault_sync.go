@@ -127,13 +127,14 @@ func (v *Vault) Fetch(ctx context.Context, ids []string) error {
 	return fmt.Errorf("fetch a key of secrets: %w", err)
 }
 
-// keysPurpose is the signing purpose of the proof in a request for wrapping keys.
+// keysPurpose is the label included in the signature of a request for the keys that encrypt secrets. It keeps a signature
+// made for anything else from being accepted.
 const keysPurpose = "secret keys"
 
-// Share returns the wrapping keys that another host requests through its Vault.Fetch. hostID comes from that host's
-// certificate. The host must have a server in this host's Raft configuration. Because a server ID from an earlier release
-// does not identify its host, the request must also be signed with the CA key, which proves that the sender has the Raft
-// log.
+// Share answers another host's request for the keys that encrypt secrets. Only Raft servers may have them, so the request
+// must name a server in the Raft configuration. It must also be signed with the mesh's CA key, which only Raft servers hold.
+// That second check is needed because old-style server IDs are not tied to a host, so anyone could name one. hostID must
+// come from the requester's certificate.
 func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys, error) {
 	listed := slices.ContainsFunc(v.otherServers(), func(p consensus.Peer) bool { return p.ID == req.Server })
 	if owner := consensus.HostOf(req.Server); !listed || owner != "" && owner != hostID ||
@@ -143,8 +144,8 @@ func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys,
 	return api.SecretKeys{Keys: keyBytes(v.keysWithIDs(req.IDs))}, nil
 }
 
-// askAll calls ask for all peers at once, and returns the errors. It cancels the remaining calls
-// once enough reports true.
+// askAll sends a request to all peers concurrently, and returns their errors. After each reply it calls isDone, and cancels
+// the outstanding requests if that returns true.
 func askAll(ctx context.Context, peers []consensus.Peer, enough func() bool, ask func(context.Context, consensus.Peer) error) []error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -181,9 +182,9 @@ func (v *Vault) replicateKey(ctx context.Context, id string) error {
 	return api.Errorf(api.CodeNoLeader, "store the key of secrets on a majority of the voters: %v; nothing was changed; check that all voters run this release (ganglion peers), and try again", cause)
 }
 
-// deleteKeysOnceReplicated deletes the wrapping keys of a host that has no Raft server. It first has a voter confirm that it
-// holds all keys that the log refers to. Otherwise a voter that has lost its log would delete keys that are needed to
-// restore the log from a backup.
+// deleteKeysOnceReplicated deletes the keys that encrypt secrets from a host that is no longer a Raft server. It does so
+// only after some current voter has confirmed having all the keys in use. Otherwise a host whose Raft log was lost could
+// destroy the last copy of the keys, making the secrets in backups unreadable.
 func (v *Vault) deleteKeysOnceReplicated(ctx context.Context) error {
 	if len(v.keys.all()) == 0 {
 		return nil

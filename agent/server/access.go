@@ -73,8 +73,9 @@ func (c caller) origin() string {
 	return c.peer.Role + "/" + c.peer.Host
 }
 
-// isAdmin reports whether the caller may change whom the mesh trusts. Operators without a token and the local root of
-// any host may; an agent by itself may not.
+// isAdmin reports whether the caller may change whom the mesh trusts. That right belongs to root on any host's local socket,
+// and to users with a certificate of the operator role. Users who logged in with a token lack it, and so do agents acting on
+// their own behalf.
 func (c caller) isAdmin() bool {
 	switch {
 	case c.local:
@@ -124,8 +125,8 @@ func (s *accessControl) removedHostAssignments(r *http.Request) (topology.HostAs
 	return assigned, ok && assigned.Host == r.URL.Query().Get("host") && r.Header.Get(api.HeaderCaller) == ""
 }
 
-// requireHost returns the caller of r, with an error unless the caller is the named host's agent. A voter may forward
-// the request. what names the operation in the error.
+// requireHost returns the caller of r, with an error unless the caller is the named host's agent. A voter may have forwarded
+// the request. The name of the operation is used in the error message.
 func (s *accessControl) requireHost(r *http.Request, host, what string) (caller, error) {
 	c, err := callerOf(r)
 	if err == nil && !c.isHost(host) && !s.isForwardedByVoter(r, c, host) {

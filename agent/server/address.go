@@ -10,7 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// checkIngressAddress refuses an ingress address that is already used otherwise, and a reflex that claims the ingress address.
+// checkIngressAddress rejects declarations that would make the ingress's floating IP address clash with another use. It must
+// not be a host's address, lie in one of the mesh's own address ranges, or be the floating IP of a reflex rule.
 func checkIngressAddress(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
 	declared := topology.IngressOf(state).Address
 	if in.Ingress != nil {
@@ -45,8 +46,9 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 	return nil
 }
 
-// addressClaimsToCheck returns the address claims of the reflexes in the intents. If the intents declare the ingress, it adds
-// the stored claims that they do not replace.
+// addressClaimsToCheck lists the floating IP addresses of reflex rules that must be compared with the ingress address. Those
+// of the submitted rules are always included. If the ingress is submitted too, its address may be new, so those of the
+// existing rules are added.
 func addressClaimsToCheck(state *topology.State, in intent.Intents) []topology.Claim {
 	claims := topology.ClaimsIn("", in.Reflexes)
 	for _, app := range in.Apps {

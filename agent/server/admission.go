@@ -14,15 +14,17 @@ import (
 
 // admittedRequest is the result of the checks that plan and apply share, for a request that passed them.
 type admittedRequest struct {
-	in intent.Intents // the checked declarations, minus other owners' host blocks that the caller only repeats
+	// intents holds the validated declarations. For a caller who is not an administrator, it omits host settings that merely
+	// repeat what someone else has declared.
+	in intent.Intents
 	// awaitData lists the apps into which the caller is about to copy data.
 	awaitData []string
-	// withBlocks is the state with its host blocks as they would be after the request.
+	// withNewHostSettings is the mesh's state as it would be with the request's "host" declarations applied.
 	withBlocks *topology.State
-	// waited is set if hosts had to be asked, so that earlier observations are stale.
+	// waited is true if the checks had to wait for answers from hosts. The caller should then refresh its observations.
 	waited bool
-	// forAdmins is the refusal of a part of the request that only an administrator may apply, or nil. A read-only caller,
-	// who can only plan, gets it as a warning.
+	// adminOnlyErr is set if part of the request needs administrator rights that the caller lacks. A read-only caller, who
+	// can only make a dry run, sees it as a warning instead of an error.
 	forAdmins error
 }
 
@@ -84,7 +86,8 @@ func warningLines(w api.ApplyResponse) []string {
 	return lines
 }
 
-// isAdmin reports whether the caller is an operator without a token, or the root of a host.
+// isAdmin reports whether the caller is root on a host, or has a certificate of the operator role. A user who logged in with
+// a token is never an administrator.
 func isAdmin(r *http.Request) bool {
 	c, err := callerOf(r)
 	_, token := operatorOf(r)

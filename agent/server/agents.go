@@ -63,8 +63,8 @@ func (s *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
 	return s.grants.Report(rep), nil
 }
 
-// postReportChanges takes an incremental report of a host at the leader. Other hosts refuse it instead of relaying it,
-// and the sender then sends a complete report.
+// postReportChanges receives a host's report in the form of a diff. Only the leader accepts it. Other hosts reject it
+// instead of relaying it, and the sender then sends a full report.
 func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error) {
 	var changes api.ReportChanges
 	if err := decodeFromAgent(body, &changes); err != nil {
@@ -85,8 +85,8 @@ func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error)
 	return nil, api.Errorf(api.CodeRejected, "report changes to %s: it lacks report %d; send a complete one", s.self.Name, changes.Base)
 }
 
-// relayReport forwards the report of a host that cannot reach the leader. This host vouches for
-// the sender's certificate, which the leader accepts only from a voter.
+// relayReport forwards a report to the leader, for a host that cannot reach the leader directly. The leader does not see the
+// original sender's certificate, so it trusts only voters to relay reports.
 func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 	errNotLeader := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", s.self.Name)
 	node := s.raft.Node()
@@ -164,7 +164,7 @@ func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	return assigned, err
 }
 
-// postVoterOrder starts or ends this host's Raft server on the leader's order.
+// postVoterOrder starts or stops this host's Raft server at the leader's request.
 func (s *agentsAPI) postVoterOrder(r *http.Request, body []byte) (any, error) {
 	var req api.VoterRequest
 	if err := decodeFromAgent(body, &req); err != nil {
@@ -263,7 +263,7 @@ func (s *agentsAPI) copyDataHandler(r *http.Request) (http.Handler, error) {
 	return h, err
 }
 
-// serveMirror serves one sync round of a copy's data to the host that holds its mirror. Errors are plain text, as in
+// serveMirror sends one update of a copy's data to the host that holds its mirror. Errors are plain text, as in
 // serveCopyData.
 func (s *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
 	h, err := s.mirrorHandler(r)

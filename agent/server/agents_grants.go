@@ -35,7 +35,8 @@ func (s *agentsAPI) postLeaseRenewal(r *http.Request, body []byte) (any, error) 
 	return api.LeaseResponse{Leases: good}, nil
 }
 
-// postReflexPermit answers a host's request for permission to take a mesh-wide reflex action. Only a voter may forward it.
+// postReflexPermit answers a host that asks the leader's permission for an automatic action with mesh-wide effects, such as
+// draining itself. The request must come from that host, directly or through a voter.
 func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) {
 	var req api.PermitRequest
 	if err := decodeFromAgent(body, &req); err != nil {
@@ -44,7 +45,9 @@ func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) 
 	if _, err := s.access.requireHost(r, req.Action.Host, "request a permit"); err != nil {
 		return nil, err
 	}
-	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") { // events show Why as the requester, so a worker must not name anything but a reflex
+	// The field Why appears in events as the author of the change. Workers are not trusted, so they must not be able to put
+	// a user's name there.
+	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") {
 		return nil, api.Errorf(api.CodeInvalid, "request a permit: want the reflex that asks for it")
 	}
 	if req.Key == "" || len(req.Key) > api.MaxLoanKey {
@@ -53,8 +56,9 @@ func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) 
 	return s.grants.Permit(r.Context(), req)
 }
 
-// postActionBudgetLoan lends budget tokens for reflex actions to an agent of the first release, and settles those it got earlier.
-// Only a voter may forward the request: a forged one would free tokens that were spent.
+// postActionBudgetLoan is a legacy route, used by agents of the oldest release. It grants a host rate-limit tokens for
+// automatic actions, and takes back unused ones. The request must come from that host, directly or through a voter.
+// Otherwise any host could declare another's tokens unused and defeat the limit.
 func (s *agentsAPI) postActionBudgetLoan(r *http.Request, body []byte) (any, error) {
 	var req api.LoanRequest
 	if err := decodeFromAgent(body, &req); err != nil {
@@ -75,8 +79,8 @@ func (s *agentsAPI) postActionBudgetLoan(r *http.Request, body []byte) (any, err
 	return s.grants.Lend(r.Context(), req)
 }
 
-// postReflexAction commits a reflex action for an agent of the first release, which got the budget token from
-// postActionBudgetLoan.
+// postReflexAction is a legacy route, used by agents of the oldest release. It commits an automatic action, such as a drain,
+// for which the host has already obtained a rate-limit token.
 func (s *agentsAPI) postReflexAction(r *http.Request, body []byte) (any, error) {
 	var req api.ActRequest
 	if err := decodeFromAgent(body, &req); err != nil {

@@ -89,7 +89,9 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	}
 
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
-	if rightsOf(r).Scoped() { // name the checked version, since the previous version may change before the commit
+	// Pin the rollback to the version that was authorized above. A concurrent apply could change what "the previous version"
+	// means.
+	if rightsOf(r).Scoped() {
 		cmd.To = cmp.Or(req.To, before.Earlier())
 	}
 	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})

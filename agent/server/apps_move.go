@@ -40,7 +40,7 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Host, why)
 	}
 
-	// The copy's data must be reachable, unless the request gives it up.
+	// The host with the copy's data must be available, unless the user has asked to start with empty volumes.
 	from, _ := state.Placement(key)
 	a, _ := state.App(app)
 	hasData := a.KeepsData()
@@ -70,8 +70,8 @@ func appGroupMembers(state *topology.State, app string) []string {
 	return nil
 }
 
-// groupCopyWithMirror returns key if that copy has a mirror. Otherwise it returns the first copy of its group that has one,
-// or key if there is none.
+// groupCopyWithMirror chooses a copy that has a mirror from among the apps that must run on the same host as the given copy.
+// It prefers the given copy, and also falls back to it if none has a mirror.
 func groupCopyWithMirror(state *topology.State, key topology.CopyKey) topology.CopyKey {
 	g := state.Group(key.App)
 	if g == nil {

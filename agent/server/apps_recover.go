@@ -44,7 +44,9 @@ func (s *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 		return nil, api.Errorf(api.CodeRejected, "verify %s: %v", clip.Text(name), err)
 	}
 
-	r.Header.Del(api.HeaderRequest) // an idempotency key covers only one command; a repeated request starts the tests anew
+	// Drop the idempotency key, because it can cover only one Raft command and there is one for each copy. A retried request
+	// therefore starts the restore tests again.
+	r.Header.Del(api.HeaderRequest)
 	resp := api.VerifyResponse{Revisions: map[string]uint64{}}
 	for _, o := range proofs {
 		res, err := commit(r, s.raft, topology.Command{BeginOneOff: &o})
@@ -56,7 +58,8 @@ func (s *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	return resp, nil
 }
 
-// postRecover starts a copy from a mirror, a backup or kept data.
+// postRecover restarts a copy with its data taken from a mirror, from a backup, or from an old data directory that a host
+// has retained.
 func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
@@ -76,7 +79,9 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := checkRightsCoverGroup(r, state, "recover", name); err != nil {
 		return nil, err
 	}
-	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" { // a group is recovered as a whole, so pick a member that has a mirror
+	// This is a recovery from mirrors, and the app must run on one host together with others. They are all recovered at
+	// once, so address the request to one that has a mirror.
+	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" {
 		mirrored := groupCopyWithMirror(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
 		name, n = mirrored.App, &mirrored.N
 	}
@@ -146,8 +151,8 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	return resp, err
 }
 
-// loadDumpIntoPeers restores a dump into an app whose copies replicate among themselves (peers). The selected copy loads the
-// dump that resp names.
+// loadDumpIntoPeers restores a database dump into a running, self-replicating app. The dump is fed to the copy that has the
+// primary role. resp.Backup must already identify the dump.
 func (s *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.RecoverRequest, resp api.RecoverResponse) (any, error) {
 	state, obs, err := s.view.observedState(r.Context())
 	if err != nil {
@@ -172,8 +177,9 @@ func (s *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.Recover
 	return resp, err
 }
 
-// passwordWarning warns if a backup is restored into an app whose secrets or variables differ from the saved app's. A
-// database takes its password from those only at its first start.
+// passwordWarning warns that restored data may contain other passwords than the app expects. It does so if the app's secrets
+// or environment differ from those of the app that was backed up. Databases typically read such passwords only when they
+// first initialize their data.
 func passwordWarning(state *topology.State, b api.Backup, into intent.App) []string {
 	name, _, _ := strings.Cut(b.Copy, "/")
 	from, _ := state.App(name)
@@ -189,7 +195,7 @@ func backupContentWarnings(b api.Backup, into intent.App) (warnings []string) {
 	if b.Foreign {
 		warnings = append(warnings, "backup "+b.ID+" is of another mesh with the same name")
 	}
-	if b.Dump && len(into.Volumes) > 0 { // into has no volumes if the dump is loaded into running copies (loadDumpIntoPeers)
+	if b.Dump && len(into.Volumes) > 0 { // this warning does not apply to loadDumpIntoPeers, which passes an empty app
 		warnings = append(warnings, "backup "+b.ID+" is a dump, and is loaded into empty volumes; files beside the database stay with the former data")
 	}
 	saved := strings.Fields(string(b.Volumes))
@@ -201,8 +207,8 @@ func backupContentWarnings(b api.Backup, into intent.App) (warnings []string) {
 	return warnings
 }
 
-// findRestoreSource returns the backup or the kept data from which a request wants to restore, and adds it to resp. It returns
-// the zero Source if the request names neither, which means a mirror.
+// findRestoreSource looks up the backup or the retained data directory that a recovery request names, and adds it to the
+// response. If the request names neither, it returns the zero Source, and the copy is recovered from a mirror.
 func (s *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
 	switch {
 	case req.Backup != nil && req.Kept != "":
@@ -256,7 +262,7 @@ func (s *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State
 	defer cancel()
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
-	const tick = 250 * time.Millisecond // polling interval, and the allowance for a report that was sent before this call
+	const tick = 250 * time.Millisecond // polling interval; a report that arrives within the first tick may predate this call
 	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && sleep.For(ctx, tick); {
 		if s.view.reports.Of(home.Host, time.Now()).Age < time.Since(after) {
 			return
@@ -264,8 +270,9 @@ func (s *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State
 	}
 }
 
-// checkRestoreHost refuses to restore a backup on a worker, unless a caller with rights for the whole mesh has named
-// that worker. The worker would get the target's credentials, which open all backups in the target.
+// checkRestoreHost guards against restoring a backup on a worker, which is a less trusted host. The worker would receive the
+// credentials for the whole backup repository. So the user must name the worker explicitly, and must have rights for the
+// whole mesh.
 func checkRestoreHost(r *http.Request, state *topology.State, move topology.MoveCopy, named string) error {
 	switch to, _ := state.Host(move.Host); {
 	case !to.Worker || move.Source.Target == "":
@@ -297,8 +304,8 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 	return topology.CopyKey{App: app, N: a.Homes[0].N}, nil
 }
 
-// findBackups lists the backups in the targets that match want, and returns one series of them. The last backup of the
-// series is the one to restore.
+// findBackups searches the backup repositories for the backup that the user has asked for. That backup is last in the
+// returned list, after its predecessors. The second result warns if the choice was not clear-cut.
 func (s *appsAPI) findBackups(r *http.Request, state *topology.State, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
 	want.Of = cmp.Or(want.Of, key.String())
 	name, _, _ := strings.Cut(want.Of, "/")
@@ -331,7 +338,8 @@ func (s *appsAPI) findBackups(r *http.Request, state *topology.State, key topolo
 	return chooseBackups(state, list.Backups, key, want)
 }
 
-// chooseBackups returns the backups in list that match want and belong to one series.
+// chooseBackups picks the backup to restore, by the ID or time that the user has given. That backup is last in the returned
+// list, after the earlier backups of the same data.
 func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
 	of := clip.Text(want.Of)
 	if want.ID != "" {

@@ -28,7 +28,8 @@ func (s *backupFilesAPI) postFiles(w http.ResponseWriter, r *http.Request) {
 	s.relayTo(w, r, "read a backup of "+clip.Text(app), r.PathValue("host"), "/v1/local/backup-files/"+url.PathEscape(app))
 }
 
-// postLocalFiles reads a backup at the leader; see api.BackupFilesStart.
+// postLocalFiles lists or downloads files from a backup. It does the work on this host, which must be the leader; postFiles
+// forwards requests to it.
 func (s *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	defer abortBodyReadsOnCancel(r.Context(), w)()

@@ -52,8 +52,8 @@ func (s *backupTargetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
 	return list, nil
 }
 
-// backupTargetErrorText returns restic's error text, or a generic one for an operator who is limited to some apps: the text names
-// the repository.
+// backupTargetErrorText hides restic's error message from users whose rights cover only some apps, because it can reveal the
+// repository's location. They get a generic message instead.
 func backupTargetErrorText(r *http.Request, why string) string {
 	if why != "" && rightsOf(r).Scoped() {
 		return "it cannot be read; an operator of the whole mesh can see why"
@@ -102,8 +102,8 @@ func (s *backupTargetsAPI) postInitRepository(r *http.Request, _ []byte) (any, e
 	return s.keeper.Init(state, r.PathValue("name"))
 }
 
-// checkMeshBackupAccess refuses a caller with a token who adds or changes a backup target that has a mesh block. Such a
-// target receives the keys of the mesh.
+// checkMeshBackupAccess keeps users who logged in with a token from adding or changing a backup target that stores the
+// mesh's own state. Those backups contain the mesh's private keys.
 func checkMeshBackupAccess(r *http.Request, state *topology.State, targets []intent.BackupTarget) error {
 	if _, ok := operatorOf(r); !ok {
 		return nil

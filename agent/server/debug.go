@@ -24,7 +24,8 @@ const (
 	maxDebugFile = 16 << 20 // bytes
 	// debugTimeout is how long a host may take to produce its debug files, not counting the CPU profile.
 	debugTimeout = 5 * time.Second
-	// maxDebugMembers is the largest mesh in which each host lists all gossip members.
+	// maxDebugMembers limits the gossip member list in a bug report. With more hosts than this, only those that are not
+	// alive are listed.
 	maxDebugMembers = 50
 )
 
@@ -112,7 +113,7 @@ func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 
 	out := api.DebugFiles{Files: map[string][]byte{}, Missing: map[string]string{}}
 	collectDebugFiles(r.Context(), out, debugTimeout, s.fileProducers(last))
-	if cpu > 0 { // afterwards, so that the profile does not show the work on the other files
+	if cpu > 0 { // profile the CPU last, so that collecting the other debug files does not distort it
 		collectDebugFiles(r.Context(), out, cpu+debugTimeout, map[string]debugFile{"cpu.pprof": func() ([]byte, error) { return debuginfo.CPU(r.Context(), cpu) }})
 	}
 	return out, nil

@@ -82,8 +82,8 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 	}
 }
 
-// noLeaderError returns the error for a request that found no leader. If gone is not nil, a Raft server has reported that
-// the quorum is lost, and the error says so. A host without a Raft server cannot find that out by itself.
+// noLeaderError returns the error for a request that found no leader. If a Raft server has reported a lost quorum, the error
+// says so. A host without a Raft server cannot find that out by itself.
 func (s *dispatcher) noLeaderError(gone *api.Quorum) error {
 	if gone != nil {
 		return gone.Refusal()
@@ -91,15 +91,16 @@ func (s *dispatcher) noLeaderError(gone *api.Quorum) error {
 	return s.host.NoLeader()
 }
 
-// awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. A deposed leader has
-// one blocking read from every host, so the pause grows with the number of waiting requests.
+// awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. The pause grows with the
+// number of waiting requests, to cap the total retry rate. That number can be large: when a leader steps down, the long
+// polls of all hosts end up here.
 func (s *dispatcher) awaitLeader(ctx context.Context) bool {
 	defer s.waiting.Add(-1)
 	return sleep.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
 }
 
-// tryLeader makes one attempt to have the leader handle r. done reports whether a response was written. If not, gone is set
-// if one of the hosts that were asked reports the quorum as lost.
+// tryLeader makes one attempt to have the leader handle the request, and reports whether a response was written. The second
+// result is non-nil if some host has answered that the mesh has lost its quorum.
 func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, gone *api.Quorum) {
 	if node := s.raft.Node(); node != nil && node.Status().Leader {
 		if node.State().Founding() {
@@ -166,8 +167,9 @@ func isRepeatable(r *http.Request) bool {
 	return r.Method == http.MethodGet || r.Header.Get(api.HeaderRequest) != ""
 }
 
-// forwardTo forwards the request to addr and returns the answer. It returns nil, nil if that agent is unreachable or
-// knows no leader, and a retry is safe. A retry is also safe after an api.Error that has a Quorum.
+// forwardTo forwards the request to the agent at addr and returns its response. A result of nil, nil means that the caller
+// can safely try another host, because this one is unreachable or knows no leader. The same is true of an api.Error that
+// reports a lost quorum.
 func (s *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte, addr string, hops int) (*http.Response, error) {
 	req, err := newForwardedRequest(r, body, addr, hops)
 	if err != nil {

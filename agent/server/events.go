@@ -33,7 +33,7 @@ type eventQuery struct {
 	since   time.Time // zero means from now on if follow is set, and otherwise from the beginning
 	filter  events.Filter
 	follow  bool
-	after   uint64 // if resumes is set, the sequence number after which a reconnecting follower continues
+	after   uint64 // sequence number of the last event that a reconnecting client has received
 	resumes bool
 }
 
@@ -186,16 +186,16 @@ const sourceOpenTimeout = 15 * time.Second
 type eventSource struct {
 	host   string
 	member gossip.Member
-	open   chan bool // receives once whether the host answers
+	open   chan bool // gets one value: true if the host has begun to answer, false if it failed
 	events chan events.Event
-	broken bool // the stream was cut short; read it after events is closed
+	broken bool // the stream was cut short; valid only once the channel above is closed
 }
 
 func newEventSource(host string) *eventSource {
 	return &eventSource{host: host, open: make(chan bool, 1), events: make(chan events.Event, 16)}
 }
 
-// read reads the host's recorder into src.events, until the recorder's end or until ctx ends.
+// read streams a host's stored events into src.events, and closes that channel when they end or ctx is cancelled.
 func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Values) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -222,7 +222,7 @@ func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Valu
 	if src.broken = opened && err != nil; !opened {
 		select {
 		case src.open <- false:
-		default: // the header arrived after the timeout, and its callback has already sent false
+		default: // the header callback above ran after the timeout, and has already reported the failure
 		}
 	}
 	close(src.events)
@@ -280,7 +280,9 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWri
 	if from.IsZero() {
 		from = time.Now()
 	}
-	q := r.URL.Query() // current hosts stream from now on, whatever their clocks show
+	// Hosts that are known now get the client's own query. By default that means "from your next event", which does not
+	// depend on their clocks.
+	q := r.URL.Query()
 	sinceAsked := func() url.Values { return queryWith(r.URL.Query(), "since", time.Since(from).String()) }
 
 	for {
@@ -303,9 +305,9 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWri
 	}
 }
 
-// followHost passes each event line from one host to yield until the host leaves, and reconnects after each interruption.
-// The first request uses the query q. The callback late supplies the query if q is nil, or on a reconnect before the host
-// has sent a position to resume from.
+// followHost streams one host's events to yield until the host leaves the mesh. After an interruption it reconnects and
+// resumes at the last sequence number. If it has neither such a position nor an initial query, it calls catchUpQuery to
+// build one.
 func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, late func() url.Values, yield func(line []byte) bool) {
 	var retry sleep.Backoff
 	for ctx.Err() == nil {

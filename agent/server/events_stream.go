@@ -19,7 +19,8 @@ func (s *eventsAPI) shouldReadStream(missing bool) bool {
 	return s.stream != nil && (missing || s.stream.Err() == nil)
 }
 
-// readStream reads past events from the JetStream stream, except those of the hosts that answer themselves.
+// readStream reads past events from JetStream. It skips the events of reachable hosts, because those are fetched from the
+// hosts directly.
 func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQuery, answers map[string]bool) {
 	defer close(src.events)
 	seen := map[string]bool{}
@@ -40,8 +41,8 @@ func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQue
 	}
 }
 
-// streamQueryFunc returns a function that runs a query of ganglion why against the JetStream stream, for the hosts that
-// did not answer. After an error, or once its time is used up, the function does nothing.
+// streamQueryFunc returns a function that searches JetStream for events of unreachable hosts, on behalf of the "ganglion
+// why" command. All its calls share one time limit. After an error, or once the time is used up, it does nothing.
 func (s *eventsAPI) streamQueryFunc(ctx context.Context, q *events.Inquiry, missing map[string]bool) func(url.Values) {
 	var used time.Duration
 	return func(ask url.Values) {

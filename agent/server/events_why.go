@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// hostSearchTimeout is how long a host may take to search its recorder. failedHostTimeout applies instead to a host
-	// that gossip marks as failed.
+	// hostSearchTimeout is how long a host may take to search its stored events. The shorter failedHostTimeout applies to a
+	// host that gossip marks as failed.
 	hostSearchTimeout = 10 * time.Second
 	failedHostTimeout = time.Second
 	// maxWhyDepth bounds the length of a chain of causes.
 	maxWhyDepth = 32
-	// maxWhyAsked bounds the subjects and ids in one request.
+	// maxWhyAsked limits how many event subjects and event IDs one search request may list.
 	maxWhyAsked = 1024
 )
 
@@ -75,8 +75,8 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	return api.Why{Events: visibleCauses(r, q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
 }
 
-// queryHosts sends a query to all hosts that are not in missing, in parallel, and adds their events to q. It adds the
-// hosts that fail to missing.
+// queryHosts runs an event search on all hosts in parallel, and adds the results to q. It skips the hosts in the set
+// unreachable, and adds any host that fails to that set.
 func (s *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, ask url.Values, missing map[string]bool) {
 	members := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || missing[m.Name] })
 	var asking sync.WaitGroup

@@ -33,7 +33,8 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 	s.relay(w, r, "run a command in", "/v1/local/exec/", firstRunningCopy)
 }
 
-// relay forwards a streaming request and its response to route on the host of the copy that pick returns. Errors begin with op.
+// relay proxies a streaming request to the host that runs one of an app's copies. The callback chooses the copy, and that
+// copy's ID is appended to pathPrefix. The name of the operation is used in error messages.
 func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route string, pick func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
 	enableDuplex(w, r)
 	defer abortBodyReads(w)
@@ -50,7 +51,8 @@ func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route stri
 	s.relayTo(w, r, op+" "+c.ID, c.Host, route+c.ID)
 }
 
-// relayTo forwards a streaming request and its response to path on a host. Errors begin with op.
+// relayTo proxies a streaming request, in both directions, to the given host and URL path. The name of the operation is used
+// in error messages.
 func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, path string) {
 	who, err := callerOf(r)
 	if err != nil {

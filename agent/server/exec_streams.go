@@ -128,7 +128,7 @@ func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInpu
 	return api.ExecEnd{Code: exit.Code}
 }
 
-// feedInput passes the client's input to the command, and calls gone when the client disconnects.
+// feedInput passes the client's input to the command. It calls onDisconnect when the client's stream ends.
 func (s *commandStreams) feedInput(in io.Reader, gone func()) {
 	defer gone()
 	for {
@@ -152,8 +152,8 @@ func (s *commandStreams) feedInput(in io.Reader, gone func()) {
 	}
 }
 
-// copyOutput passes a command's output to put until EOF. After the command has ended, it also stops when the output
-// falls silent, because a leftover process may hold it open for ever.
+// copyOutput reads a command's output until EOF, and hands each chunk to the callback. Once the command has exited, it also
+// stops after a brief silence, because a leftover child process may hold the pipe open for ever.
 func copyOutput(from *os.File, over <-chan struct{}, put func([]byte) error) {
 	ended := make(chan struct{})
 	defer close(ended)

@@ -10,9 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// expiryWarning is how long before a certificate or token expires the mesh warns about it. For a short-lived one, the
-// warning begins only in the last 1/lifeShare of its validity. The renewal of a certificate begins twice as long before its
-// expiry.
+// The mesh warns about a certificate or token during the last 7 days of its lifetime, or during the last sixth if that is
+// shorter. The automatic renewal of a certificate starts well before that.
 const (
 	expiryWarning = 7 * 24 * time.Hour
 	lifeShare     = 6

@@ -22,8 +22,8 @@ func (all appStatuses) find(app string) *topology.AppStatus {
 	return &all[i]
 }
 
-// addIngressReports adds the ingress hosts' reports about requests: failing apps, copies left out as outliers, and apps that
-// were served.
+// addIngressReports adds what the ingress proxies have observed to the status of the apps: which apps fail their requests,
+// which answer them, and which copies have been ejected as outliers.
 func (all appStatuses) addIngressReports(state *topology.State, obs topology.Observations, reports HostReports) {
 	now := time.Now()
 	for _, host := range topology.IngressHosts(state) {
@@ -41,13 +41,14 @@ func (all appStatuses) addIngressReports(state *topology.State, obs topology.Obs
 			}
 		}
 		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(all); i++ {
-			all[i].Served = true // assume that the app was served: an agent of an earlier release reports only failures
+			// An older agent reports only failing apps. Assume that its ingress gets successful responses from all apps.
+			all[i].Served = true
 		}
 	}
 }
 
-// addFailingAppReport adds the report of one ingress to AppStatus.Failing. If two versions that still serve are both failing, it
-// keeps the declared one. st may be nil.
+// addFailingAppReport adds one ingress's count of failed requests to an app's status, which may be nil. The status shows
+// only one version. If the old and the new version both fail during a rollout, it shows the new one.
 func addFailingAppReport(st *topology.AppStatus, host string, f api.FailingReport) {
 	if st == nil || !slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.Ready && c.Version == f.Version }) {
 		return

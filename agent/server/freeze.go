@@ -31,7 +31,8 @@ func frozenView(v *freeze.View) *api.Frozen {
 	return &api.Frozen{Epoch: v.Epoch, Hard: v.Hard(), Apps: append([]string{}, v.Apps()...), Until: v.Until.UTC()}
 }
 
-// postFreeze freezes the mesh from this host. It needs no leader.
+// postFreeze suspends automatic actions, such as failover and self-healing, for the whole mesh or for the named apps. It
+// works without a leader.
 func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 	var req api.FreezeRequest
 	if err := Decode(body, &req); err != nil {
@@ -44,7 +45,7 @@ func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 			return nil, api.Errorf(api.CodeInvalid, "freeze app %q: %v", clip.Text(app), err)
 		}
 		if node == nil || !mesh.FreshVoter(node.Status()) {
-			continue // this host cannot verify the name
+			continue // without current Raft state, this host cannot check that the app exists
 		}
 		if _, ok := node.State().App(app); !ok {
 			return nil, api.Errorf(api.CodeNotFound, "freeze app %s: there is no such app; nothing was frozen", app)
@@ -76,8 +77,8 @@ func (s *freezeAPI) getLocalFreeze(r *http.Request, _ []byte) (any, error) {
 	return out, nil
 }
 
-// postThaw commits a thaw, which ends all freezes that this leader knows. It first merges the freeze records in the request,
-// which come from the host that the client contacted, so that those end too.
+// postThaw resumes automatic actions after "ganglion freeze". A freeze can be issued on any host, so the leader may not have
+// heard of it yet. The request therefore carries the freezes known to the client's host, and those are lifted too.
 func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	var req api.ThawRequest
 	if err := Decode(body, &req); err != nil {

@@ -14,7 +14,7 @@ import (
 
 func isHostBlock(ch intent.Change) bool { return ch.Kind == intent.ChangeHost }
 
-// checkHostBlocks refuses changes of host blocks unless the caller is an administrator.
+// checkHostBlocks lets only administrators change "host" declarations, which configure the agents.
 func checkHostBlocks(r *http.Request, changes []intent.Change) error {
 	i := slices.IndexFunc(changes, isHostBlock)
 	if i < 0 || isAdmin(r) {
@@ -29,13 +29,14 @@ func (s *hostsAPI) deleteHostBlock(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeHost, Name: name}}}, err
 }
 
-// stateWithNewHostBlocks returns state with its host blocks as they would be after the request.
+// stateWithNewHostBlocks returns the state as it would be if only the request's "host" declarations, which configure the
+// agents, were applied.
 func stateWithNewHostBlocks(state *topology.State, req api.ApplyRequest, in intent.Intents) *topology.State {
 	return topology.WithHostBlocks(state, topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune})
 }
 
-// hostWarnings warns about hosts on which the declared host blocks have no effect, and about apps that may no longer
-// mount a host path. next is the state with the new blocks, and obs comes from topology.SupposeSettings.
+// hostWarnings returns warnings about the host settings in a request: settings that some host will ignore, and apps that
+// will lose access to a mounted host path. The given state and observations must already reflect the new settings.
 func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs topology.Observations) (out []string) {
 	for _, block := range in.Hosts {
 		hosts := next.Hosts
@@ -95,8 +96,8 @@ func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.O
 	return out
 }
 
-// describeHostSettings describes which of a host's settings come from host blocks, and which from agent.hcl. It returns nil for a
-// host that accepts no host blocks.
+// describeHostSettings shows which of a host's settings are declared centrally, and which come from its local agent.hcl. It
+// returns nil for a host that does not accept central settings.
 func describeHostSettings(h topology.Host, o topology.HostObs, waits, turn string) *api.HostSettings {
 	if o.Settings == nil && waits == "" {
 		return nil

@@ -73,7 +73,8 @@ func (s *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 		line.Reflexes = visibleReflexTroubles(r, line.Reflexes)
 		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], topology.SettingsTurn(state))
 		if waits[h.Name] != "" && rightsOf(r).Scoped() {
-			line.Settings.Waits = "it is not its turn, or its agent restarts" // the reason may name other apps
+			// Use a generic text, because the real one may name apps that this caller is not allowed to see.
+			line.Settings.Waits = "it is not its turn, or its agent restarts"
 		}
 		if _, is := slices.BinarySearch(ingress, h.Name); is {
 			line.Ingress = s.ingressReportOf(h.Name, line.Status == statusJoining, now)
@@ -143,7 +144,7 @@ func (s *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip
 	}
 	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
 
-	// The troubles in a host's last report stay listed until a newer report clears them.
+	// Use the host's last report even if it is old, so that its problems stay visible while the host is silent.
 	last := s.reports.Of(h.Name, now)
 	r, ok := last.LastKnown()
 	_, line.Reporting = last.Current()
@@ -231,7 +232,9 @@ func (s *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) er
 	request := r.Header.Get(api.HeaderRequest)
 	defer r.Header.Set(api.HeaderRequest, request)
 	for _, m := range moves {
-		r.Header.Del(api.HeaderRequest) // the idempotency key belongs to the drain; a move in progress is not restarted anyway
+		// The idempotency key can cover only one command, so save it for the drain that follows. The moves need none,
+		// because a retry skips those already in progress.
+		r.Header.Del(api.HeaderRequest)
 		if _, err := commit(r, s.raft, topology.Command{MoveCopy: &m}); err != nil {
 			return err
 		}

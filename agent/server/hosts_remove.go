@@ -43,7 +43,8 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: all other hosts are workers, which cannot lead; add a host with ganglion token create first", name)
 	}
 
-	// A host that answers is emptied first. A silent one is removed only by force.
+	// A reachable host is drained and deletes its files before it is removed. An unreachable one can be removed only with
+	// --force.
 	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
 	rm := topology.RemoveHost{Name: name, ID: h.ID}
 	if s.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // with force, do not wait for a worker: it is untrusted and could stall its removal
@@ -153,7 +154,8 @@ func (s *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (strin
 		if node == nil {
 			return "", &consensus.NotLeaderError{}
 		}
-		// Retire first: if this host is the only voter, another must become one.
+		// Mark this host as leaving before transferring leadership. If it is the only voter, that makes another host a
+		// voter.
 		s.leader.Retire(h.ID)
 		if err := node.Transfer(ctx); err != nil && !errors.As(err, new(*consensus.NotLeaderError)) {
 			return fmt.Sprintf("it leads, and no other host can take over yet: %v", err), nil
@@ -183,15 +185,15 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 		addExposedSecrets(&out, node.State())
 		out.Tokens = tokensCreatedOnHost(node.State(), rm.Name, time.Now())
 	}
-	c, _ := callerOf(r) // the route has refused an unknown caller
+	c, _ := callerOf(r) // cannot fail, because the request has already been authenticated
 	if id, ok := c.token(); ok {
 		out.OwnToken = id
 	}
 	return out, nil
 }
 
-// addExposedSecrets adds to out the existing secrets that a removed host could read. For each, it also lists the backup
-// targets and the apps with volumes that use it.
+// addExposedSecrets lists in the response the secrets that a removed host had access to, so that the user can rotate them.
+// For each secret, it also lists the backup targets and the stateful apps that use it.
 func addExposedSecrets(out *api.Removal, state *topology.State) {
 	r, _ := state.Revoked(out.ID)
 	out.WithData, out.Passwords, out.Credentials = map[string][]string{}, map[string][]string{}, map[string][]string{}
@@ -273,6 +275,6 @@ func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 	if _, err := commit(r, s.raft, topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID, Left: true}}); err != nil {
 		return nil, err
 	}
-	s.reports.Forget(name) // the leader's loop emits the event
+	s.reports.Forget(name) // no need to emit HostLeft here: the leader's loop does that
 	return nil, nil
 }

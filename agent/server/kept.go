@@ -31,7 +31,8 @@ func (s *keptDataAPI) getKeptData(r *http.Request, _ []byte) (any, error) {
 	return append([]topology.KeptData{}, filterVisible(r, planner.Kept(state, obs), func(k topology.KeptData) string { return k.Copy.App })...), nil
 }
 
-// findKeptData returns the kept data with the given id. It fails if the host that stores the data is down.
+// findKeptData looks up a retained data directory, which is volume data that a host still stores although no copy uses it.
+// It fails if that host is down.
 func (s *leaderView) findKeptData(ctx context.Context, verb, id string) (topology.KeptData, error) {
 	state, obs, err := s.observedState(ctx)
 	if err != nil {
@@ -49,7 +50,7 @@ func (s *leaderView) findKeptData(ctx context.Context, verb, id string) (topolog
 	return list[0], nil
 }
 
-// keptReportTimeout bounds the wait for the host's report that confirms the deletion of kept data.
+// keptReportTimeout is how long a request to delete retained volume data waits for the host to report that the data is gone.
 const keptReportTimeout = 3 * time.Second
 
 func (s *keptDataAPI) deleteKeptData(r *http.Request, _ []byte) (any, error) {

@@ -42,7 +42,9 @@ func (s *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 	if _, err := commit(r, s.raft, topology.Command{RotateGossip: &topology.RotateGossip{Key: key}}); err != nil {
 		return nil, err
 	}
-	if node := s.raft.Node(); node != nil { // read the local state: if a linearizable read failed, the caller would rotate again
+	// The rotation has begun, so the request must not fail now: the client would retry and start a second one. Hence read
+	// the local state, which cannot fail.
+	if node := s.raft.Node(); node != nil {
 		state = node.State()
 	}
 	return keys.Status(state, s.pool.Members(), s.reports, time.Now()), nil

@@ -42,7 +42,9 @@ func (s *leaderlessAPI) atLeaderOrStale(atLeader handler, stale staleHandler) ht
 			s.answerStale(w, r, stale)
 		case mode != api.StaleAllowed:
 			strict(w, r)
-		case forwardingHops(r) > 0 && !s.router.QuorumGone(): // during an election, the host that forwarded the request does the waiting
+		// An election may be in progress, so do not answer with stale data yet. The host that forwarded this request will
+		// retry until there is a leader.
+		case forwardingHops(r) > 0 && !s.router.QuorumGone():
 			strict(w, r)
 		case !s.tryAnswerAtLeader(w, r, atLeader):
 			s.answerStale(w, r, stale)
@@ -66,7 +68,8 @@ func (s *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request
 	return false
 }
 
-// answerStale answers r without a leader. A host that has no state first tries to have a Raft server answer.
+// answerStale answers a read from the last known state, without a leader. If this host has no Raft state, it first tries to
+// forward the request to a host that does.
 func (s *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h staleHandler) {
 	state := s.router.KnownState()
 	if state.MeshID() == "" && forwardingHops(r) == 0 && s.relayToRaftServer(w, r) {

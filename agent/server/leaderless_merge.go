@@ -15,8 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// leaderlessAppStatuses builds the status of apps without a leader. It merges a state, which may be out of date or empty, with
-// the local status of each host that answered. It omits the reasons that predict what a leader will do.
+// leaderlessAppStatuses builds the status of apps while there is no leader. It merges the last known state, which may be
+// stale or empty, with what each reachable host says about its own copies. It omits the scheduler's explanations, such as
+// why a copy cannot be placed, because only a leader has the data for them.
 func leaderlessAppStatuses(state *topology.State, answers map[string][]topology.AppStatus, now time.Time) []topology.AppStatus {
 	obs := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: now}
 	for host := range answers {
@@ -72,8 +73,8 @@ func upsertCopyStatus(st *topology.AppStatus, c topology.CopyStatus) {
 	st.Copies[i] = c
 }
 
-// summarizeLeaderlessStatus counts the ready copies of an app and sets the app's state. An app that is not known to be declared is
-// never steady, because copies may be missing.
+// summarizeLeaderlessStatus counts the ready copies of an app and sets its overall state. If the app's declaration is
+// unavailable, the desired number of copies is unknown, so the app is shown as degraded.
 func summarizeLeaderlessStatus(st topology.AppStatus, declared bool) topology.AppStatus {
 	slices.SortStableFunc(st.Copies, func(a, b topology.CopyStatus) int {
 		return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) // shorter IDs first, so that copies sort by number

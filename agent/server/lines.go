@@ -37,8 +37,8 @@ func (l *lineWriter) put(line []byte) bool {
 	return l.rc.Flush() == nil
 }
 
-// flushAndStopBuffering flushes the buffered past output, and makes put flush each later line. It returns false if the client has
-// disconnected.
+// flushAndStopBuffering sends the buffered lines to the client. From then on, every line is flushed as soon as it is
+// written. It returns false if the client has disconnected.
 func (l *lineWriter) flushAndStopBuffering() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,16 +19,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// liveProgramsAPI declares, explains and rehearses live programs, at the leader.
+// liveProgramsAPI serves the routes that deploy, inspect and dry-run live programs. A live program is a user-written
+// controller, such as an autoscaler, that runs on the leader and generates app declarations.
 type liveProgramsAPI struct {
 	raft   *mesh.RaftSlot
 	view   *leaderView
 	runner *programs.Runner
 }
 
-// mayAccessLiveProgram reports whether the caller may access the live program of a set of apps. The caller's rights must
-// cover all declarations of the set. They must also include the program's own rights, because the program's input reveals
-// everything that it may read.
+// mayAccessLiveProgram reports whether the caller may access the controller program that manages a group of apps. The caller
+// needs rights to all of those apps. The caller also needs at least the rights that the program runs with, because its
+// recorded input would otherwise leak data.
 func mayAccessLiveProgram(r *http.Request, state *topology.State, set string) bool {
 	has := rightsOf(r)
 	if !has.Scoped() {
@@ -40,7 +41,7 @@ func mayAccessLiveProgram(r *http.Request, state *topology.State, set string) bo
 	return own && (!ok || tokenRights(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), beyond)
 }
 
-// programInPath returns the live program that the path of r names, if the caller may access it.
+// programInPath returns the user's controller program that the URL names. It fails if the caller may not access it.
 func (s *liveProgramsAPI) programInPath(r *http.Request, verb string) (*topology.State, topology.Program, error) {
 	set := r.PathValue("set")
 	state, err := s.raft.Settled(r.Context())
@@ -103,7 +104,9 @@ func (s *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State
 	if c, ok := p.LastChange(app); ok {
 		out.Last = c.String()
 	}
-	if !mayAccessLiveProgram(r, state, set) { // the reasons for held changes can name other apps, and quote the program
+	// The reasons why a change is blocked can name other apps and contain the program's output, so hide them from this
+	// caller.
+	if !mayAccessLiveProgram(r, state, set) {
 		return out
 	}
 	for _, h := range s.runner.Progress(p).Holds {
@@ -114,7 +117,7 @@ func (s *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State
 	return out
 }
 
-// getPrograms lists the live programs.
+// getPrograms lists the users' controller programs, such as autoscalers, with their status.
 func (s *liveProgramsAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -132,7 +135,7 @@ func (s *liveProgramsAPI) getProgram(r *http.Request, _ []byte) (any, error) {
 	return s.status(state, p), nil
 }
 
-// postProgram declares a live program with the rights of the caller.
+// postProgram deploys a user's controller program. The program will run with the caller's rights.
 func (s *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error) {
 	var req api.LiveRequest
 	if err := Decode(body, &req); err != nil {
@@ -163,7 +166,7 @@ func (s *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error)
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// operationHandler returns the handler that pauses, resumes or deletes a live program, as op says.
+// operationHandler returns the handler for one operation on a user's controller program: pause, resume or delete.
 func (s *liveProgramsAPI) operationHandler(op topology.ProgramOp) handler {
 	return func(r *http.Request, _ []byte) (any, error) {
 		_, p, err := s.programInPath(r, string(op))
@@ -175,8 +178,8 @@ func (s *liveProgramsAPI) operationHandler(op topology.ProgramOp) handler {
 	}
 }
 
-// postApprove applies the pending output of a live program, overriding the safeguards that hold it back. The request
-// identifies the output that the caller has seen.
+// postApprove applies a change that a controller program has proposed and that the safety limits have blocked. The request
+// names the exact change that the user has reviewed.
 func (s *liveProgramsAPI) postApprove(r *http.Request, body []byte) (any, error) {
 	var req api.LiveApproval
 	if err := Decode(body, &req); err != nil {
@@ -192,7 +195,8 @@ func (s *liveProgramsAPI) postApprove(r *http.Request, body []byte) (any, error)
 	return s.getProgram(r, nil)
 }
 
-// programRunInPath returns the recorded run of a live program that the path of r names: "last", or the index of a decision.
+// programRunInPath returns the recorded input and output of one run of a controller program. The URL selects the run:
+// "last", or the Raft index of the change that the run made.
 func (s *liveProgramsAPI) programRunInPath(r *http.Request) (p topology.Program, record live.Record, err error) {
 	if _, p, err = s.programInPath(r, "show"); err != nil {
 		return p, record, err
@@ -215,13 +219,14 @@ func (s *liveProgramsAPI) programRunInPath(r *http.Request) (p topology.Program,
 	return p, record, err
 }
 
-// getRun answers with the input (the view) and the output of a live program's run.
+// getRun returns the recorded input and output of one run of a user's controller program.
 func (s *liveProgramsAPI) getRun(r *http.Request, _ []byte) (any, error) {
 	_, record, err := s.programRunInPath(r)
 	return api.LiveRun(record), err
 }
 
-// postReplay runs the current version of a live program on the input of a recorded run.
+// postReplay runs the current version of a user's controller program on the input of an earlier run. It returns the output
+// without applying it.
 func (s *liveProgramsAPI) postReplay(r *http.Request, _ []byte) (any, error) {
 	p, record, err := s.programRunInPath(r)
 	if err == nil {
@@ -230,7 +235,8 @@ func (s *liveProgramsAPI) postReplay(r *http.Request, _ []byte) (any, error) {
 	return api.LiveRun(record), err
 }
 
-// postMeasure has the hosts measure the requested values once, as for a live program.
+// postMeasure collects the requested metrics from the hosts, once. Clients use it to dry-run a controller program with real
+// values.
 func (s *liveProgramsAPI) postMeasure(r *http.Request, body []byte) (any, error) {
 	var reads []intent.Read
 	if err := Decode(body, &reads); err != nil {
@@ -246,7 +252,8 @@ func (s *liveProgramsAPI) postMeasure(r *http.Request, body []byte) (any, error)
 	return s.runner.Measure(r.Context(), state, reads, rightsOf(r)), nil
 }
 
-// postPlan previews the effect of one output of a live program, optionally after the loss or drain of hosts.
+// postPlan previews what would happen if the declarations generated by a controller program were applied. It can first
+// simulate the loss or drain of hosts.
 func (s *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	var req api.LivePlanRequest
 	if err := Decode(body, &req); err != nil {
@@ -288,8 +295,8 @@ func (s *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	return out, nil
 }
 
-// planOutput returns the intents of the whole set as the program's output would leave them once all delays have passed,
-// and the safeguards that would hold changes back.
+// planOutput computes the declarations that a controller program's output would eventually lead to, ignoring waits such as a
+// scale-down delay. It also returns the reasons why any part of the output would be blocked.
 func (s *liveProgramsAPI) planOutput(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)

@@ -180,9 +180,9 @@ func (s *localAPI) postLocalAppVerb(r *http.Request, _ []byte) (any, error) {
 // localStartTimeout is how long a start without a leader waits for a copy to run.
 const localStartTimeout = 5 * time.Second
 
-// awaitCopyStart waits until one of the given copies runs, and then returns "". before holds their reports from before the
-// start. After localStartTimeout it returns their reasons for not running, or "" if some copy gives no reason and so is
-// merely slow.
+// awaitCopyStart waits up to localStartTimeout for any of the given copies to start. The argument is their status prior to
+// the start request. If every copy is blocked for a known reason, it returns those reasons. Otherwise it returns "", also if
+// a copy is merely slow.
 func (s *localAPI) awaitCopyStart(ctx context.Context, before []copies.CopyReport) (why string) {
 	ctx, cancel := context.WithTimeout(ctx, localStartTimeout)
 	defer cancel()

@@ -69,8 +69,8 @@ func logOptions(q url.Values) (opt output.ReadOptions, err error) {
 	return opt, cmp.Or(parseLogCursor(q, "from", &opt.From), parseLogCursor(q, "after", &opt.From), parseLogCursor(q, "until", opt.Until))
 }
 
-// parseLogCursor parses the log position in the named query parameter and stores it in *to. It does nothing if the parameter
-// is absent.
+// parseLogCursor parses the log position in the named query parameter into the given cursor. It does nothing if the
+// parameter is absent.
 func parseLogCursor(q url.Values, key string, to *output.Cursor) error {
 	if at := q.Get(key); at != "" {
 		if _, err := fmt.Sscanf(at, logCursorFormat, &to.Stdout, &to.Stderr); err != nil || to.Stdout < 0 || to.Stderr < 0 {
@@ -80,8 +80,9 @@ func parseLogCursor(q url.Values, key string, to *output.Cursor) error {
 	return nil
 }
 
-// logQueryForCopy returns the log query for one copy on one host. A reconnecting follower sends ?resume=COPY HOST NEXT for
-// each copy; the matching one becomes ?after=NEXT.
+// logQueryForCopy derives the query for one copy's log from a client's query for the whole app. A client that reconnects
+// sends one "resume" parameter for each copy, with the position that it had reached. This copy's position becomes the
+// parameter "after".
 func logQueryForCopy(q url.Values, c topology.CopyStatus) url.Values {
 	out := maps.Clone(q)
 	out.Del("resume")
@@ -139,8 +140,8 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 // locateEvery is the minimum time between two lookups of where an app's copies run, while a client follows their logs.
 const locateEvery = time.Second
 
-// getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that
-// have some, merged by time. A follower then gets new output, also after a copy moves.
+// getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that have
+// some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
 func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	if _, err := logOptions(r.URL.Query()); err != nil {
 		api.WriteError(w, err)
@@ -202,7 +203,8 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 		}
 
 		wait := locateEvery
-		if cursor == "" { // there is no leader, so each lookup asks all hosts
+		// Only a leader returns a cursor. Without a leader each lookup has to ask all hosts, so poll less often.
+		if cursor == "" {
 			wait = locateTimeout
 		}
 		if !sleep.For(ctx, wait) {

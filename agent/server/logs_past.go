@@ -16,12 +16,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// pastLogs merges the output that copies wrote before a request, ordered by the timestamps of their hosts.
+// pastLogs reads the stored logs of several copies and merges them into one stream, ordered by timestamp.
 type pastLogs struct {
 	sources         []*logSource
 	tail            int // how many last lines of all copies together to send; 0 means all
 	follow          bool
-	needsTimestamps bool // the request filters by time or version, which agents of an earlier release do not record
+	needsTimestamps bool // the request filters by time or version; older agents cannot serve that
 }
 
 // logSource delivers the past output of one copy on one host. Few of its chunks are in memory at any time.
@@ -70,7 +70,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 	return p
 }
 
-// getLocalAppLogs streams the past output of an app's copies on this host, with no leader.
+// getLocalAppLogs streams the stored logs of an app's copies on this host. It works without a leader.
 func (s *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 	opt, err := logOptions(r.URL.Query())
 	if err == nil && opt.Follow {
@@ -115,7 +115,8 @@ func (p *pastLogs) write(ctx context.Context, out *lineWriter) (next map[string]
 	return next, writeLastLogLines(chunks, p.tail, out)
 }
 
-// writeLastLogLines writes the last tail lines of chunks, and all chunks that carry an error.
+// writeLastLogLines writes only the given number of lines from the end of the log, like tail -n. Chunks that report an error
+// are always written.
 func writeLastLogLines(chunks []api.LogChunk, tail int, out *lineWriter) bool {
 	pieces := make([][]byte, len(chunks))
 	for i, c := range chunks {
@@ -154,7 +155,7 @@ func (p *pastLogs) read(ctx context.Context, src *logSource) {
 	if old {
 		err = errors.New("its agent is of an earlier release, which keeps neither times nor versions of output: upgrade it, or leave out --since and --version")
 	}
-	if err != nil && ctx.Err() == nil && !p.follow { // a follower gets the error from followCopy
+	if err != nil && ctx.Err() == nil && !p.follow { // in follow mode, followCopy retries this host and reports the error
 		put(api.LogChunk{Copy: src.copy.ID, Host: src.copy.Host, Error: err.Error()})
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// streamOutput reads the output of a copy from its host, and calls begun when the output begins.
-// A host that does not answer gives the same error, whichever timeout ends the wait.
+// streamOutput streams a copy's log from its host. It calls onStart when the response begins, and onLine for each line. A
+// timeout or cancellation is turned into a readable "host gives no answer" error.
 func streamOutput(ctx context.Context, host *api.Client, c topology.CopyStatus, q url.Values, begun func(), line func([]byte) bool) error {
 	err := host.StreamWithHeader(ctx, "/v1/local/logs/"+c.ID, q, func(http.Header) { begun() }, line)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {

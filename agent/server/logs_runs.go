@@ -87,8 +87,8 @@ func newestFirst(list []api.Run) []api.Run {
 	return list
 }
 
-// getRuns lists the last runs of an app on all hosts. For a job, it adds the last run that the mesh has recorded. It
-// works without a leader.
+// getRuns lists the recent runs of an app's copies, collected from all hosts. For a job, the result recorded in Raft fills
+// in for a host that has lost its record. It works without a leader.
 func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
@@ -115,8 +115,7 @@ func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	api.WriteJSON(w, http.StatusOK, list[:min(len(list), q.last)])
 }
 
-// runSkew is how far a host's clock may be behind the leader's, so that a run in the host's list still matches the
-// leader's record.
+// runSkew is the clock skew that is tolerated when a host's record of a job run is matched with the leader's by start time.
 const runSkew = 30 * time.Second
 
 // withRecordedJobRun adds the last run of a job, as the mesh has recorded it, to the hosts' list of runs (newest first).
@@ -147,7 +146,9 @@ func withRecordedJobRun(list []api.Run, st topology.AppStatus) []api.Run {
 			Began: last.Began.UTC(), Ended: last.Ended.UTC(), Exit: exit, From: nothing, Until: nothing,
 		}))
 	}
-	if r := &list[i]; r.Exit == "" && st.Began.IsZero() { // fill in a missing end only if no run is in progress, since r could be that run
+	// The host has no exit status for this run, so take it from the mesh's record. Do not if the job is running now, because
+	// the host's entry could then be that new run.
+	if r := &list[i]; r.Exit == "" && st.Began.IsZero() {
 		r.Exit, r.Ended = exit, last.Ended.UTC()
 	}
 	return list

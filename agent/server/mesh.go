@@ -29,7 +29,7 @@ type meshAPI struct {
 	view   *leaderView
 	log    *slog.Logger
 
-	certLife time.Duration // validity period of the certificates of hosts that renew them
+	certLife time.Duration // lifetime of a joining host's certificate, unless its release cannot renew it
 	secrets  *secretsAPI
 	backups  *backups.Keeper
 }

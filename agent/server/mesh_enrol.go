@@ -57,7 +57,7 @@ func (s *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.
 	}
 
 	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
-	if state.Level() >= topology.AccessLevel { // below this feature level, tokens have no terms to update
+	if state.Level() >= topology.AccessLevel { // record which join token was used; older feature levels cannot store that
 		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
 	}
 	if _, err := commit(r, s.raft, cmd); err != nil {

@@ -16,8 +16,9 @@ import (
 // pathsTimeout is how long a plan or an apply waits for the hosts to report on newly mounted paths.
 const pathsTimeout = 4 * time.Second
 
-// checkMounts has the hosts check the paths and devices that apps newly use, and refuses apps whose mounts no host
-// allows. next is the state whose host blocks apply. waited reports whether it had to wait for the hosts' reports.
+// checkMounts rejects apps that mount host paths which no host allows. It first asks the hosts to check any paths and
+// devices that are new, and reports whether it had to wait for their answers. The allowed paths are taken from newState,
+// because the same request may change them.
 func (s *leaderView) checkMounts(ctx context.Context, state, next *topology.State, in intent.Intents) (waited bool, err error) {
 	var apps []intent.App
 	var paths []string
@@ -100,8 +101,8 @@ func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
 	return api.Errorf(api.CodeRejected, "%s: %s; also create the paths that are missing, because the mesh makes none", what, strings.Join(causes, "; "))
 }
 
-// findNewlyMountedPath returns a host path that next mounts, and that neither the declared nor the stable version of the
-// app mounts. Other apps may keep their files there.
+// findNewlyMountedPath returns a host path that an app's new spec mounts but its current and last stable specs do not. Such
+// a mount needs authorization, because it could expose the files of other apps.
 func findNewlyMountedPath(stored topology.App, next intent.App) (path string, ok bool) {
 	if len(next.Mounts) == 0 {
 		return "", false
@@ -111,7 +112,8 @@ func findNewlyMountedPath(stored topology.App, next intent.App) (path string, ok
 		had = append(had, topology.JoinHostPath(m.Host, m.ReadOnly))
 	}
 	for _, m := range next.Mounts {
-		// A path below an earlier mount counts as new: the app could have put a symbolic link there.
+		// Require an exact match. A subdirectory of an existing mount is not safe, because the app could have replaced it
+		// with a symbolic link to anywhere.
 		if !slices.Contains(had, topology.JoinHostPath(m.Host, m.ReadOnly)) && !slices.Contains(had, topology.JoinHostPath(m.Host, false)) {
 			return m.Host, true
 		}

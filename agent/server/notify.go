@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// notifyAPI tests and removes notify declarations, at the leader.
+// notifyAPI tests and deletes the webhooks that receive the mesh's alerts. It runs on the leader.
 type notifyAPI struct {
 	raft *mesh.RaftSlot
 	test func(ctx context.Context, state *topology.State, name string) error

@@ -16,7 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// postOneOff places a one-off command of an app on a host. That host ends the one-off, even if the command never arrives.
+// postOneOff reserves a host for a one-off command of an app. The client then sends the command to that host in a second
+// request. The host releases the reservation afterwards, or if that request never comes.
 func (s *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {

@@ -20,7 +20,8 @@ const (
 	operatorWait = 10 * time.Second
 	// operatorGrace is how long a running request may continue while no leader confirms the operator's token.
 	operatorGrace = 30 * time.Second
-	// operatorPause is the pause before each blocking read of a token, so that a short request needs no such read.
+	// While a request runs, the agent long-polls the leader to learn whether the caller's token is revoked. operatorPause is
+	// the delay before each poll. Most requests finish sooner, and so cause no poll at all.
 	operatorPause = 250 * time.Millisecond
 )
 
@@ -100,8 +101,9 @@ func (o *operatorAuth) awaitTokenInvalid(ctx context.Context, id string) {
 	}
 }
 
-// lookUp asks the leader for the operator that a token belongs to; query holds the URL parameters for getOperator. Without a
-// leader, a voter authorizes read requests from its own state, because events and logs matter most then.
+// lookUp asks the leader which operator a token belongs to, and with which rights. If there is no leader, a voter authorizes
+// read-only requests from its own state, so that users can still see events and logs during an outage. The query is passed
+// on to the leader's getOperator route.
 func (o *operatorAuth) lookUp(ctx context.Context, id string, need routeRight, query url.Values) (op api.Operator, err error) {
 	node := o.raft.Node()
 	stale := node != nil && need.tokenAccess() == topology.CanRead && mesh.InQuorum(node.Status()) && node.State().MeshID() != ""
@@ -145,7 +147,9 @@ func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, n
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer end(nil)
-	if c.via == "" { // the first host watches the token, and its cancellation ends a forwarded request too
+	// Only the host that the client connected to watches for the token's revocation. Cancelling the request there also
+	// cancels any forwarded request.
+	if c.via == "" {
 		watching.Go(func() { end(o.watchToken(ctx, id, need)) })
 	}
 

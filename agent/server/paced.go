@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// maxUnpaced is how many answers are sent without pacing, both in a burst and per second.
+	// maxUnpaced is the number of responses per second that are never delayed. It is also the burst size.
 	maxUnpaced = 100
-	// An answer beyond the maxUnpaced limit is delayed while more than maxBacklog goroutines wait for a CPU. The backlog is
-	// checked every backlogCheckInterval, at most maxBacklogChecks times.
+	// Once the response rate exceeds maxUnpaced, each further response waits while more than 16 goroutines are queued for a
+	// CPU. It checks that every millisecond, and goes ahead anyway after 10 checks.
 	maxBacklog           = 16
 	maxBacklogChecks     = 10
 	backlogCheckInterval = time.Millisecond
@@ -28,7 +28,8 @@ type responsePacer struct {
 	turn    chan struct{} // capacity 1; a lock that lets the delayed answers through one at a time
 }
 
-// withPacing wraps h, so that a pacer of its own delays the answers.
+// withPacing wraps a handler so that bursts of its responses are spread out while the CPU is busy. Each wrapped handler has
+// a separate rate limit.
 func withPacing(h handler, backlog func() int) handler {
 	p := &responsePacer{backlog: backlog, free: rate.NewLimiter(maxUnpaced, maxUnpaced), turn: make(chan struct{}, 1)}
 	return func(r *http.Request, body []byte) (any, error) {

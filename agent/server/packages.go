@@ -149,7 +149,9 @@ func isReadOnlyCaller(r *http.Request) bool { return !rightsOf(r).Allows(topolog
 // isSourceWithEnvFile reports whether a package supplies an app's files or volume and contains an env file. Such a package
 // is typically the directory of a Compose project, whose env file holds the passwords that its apps get as secrets.
 func isSourceWithEnvFile(ctx context.Context, f *os.File) bool {
-	files, _ := artifact.Files(ctx, f) // ignore errors: a Compose directory is always a tar within the limit of artifact.Files
+	// An error means that the package is not a tar archive or is too large to list. Neither happens to an uploaded Compose
+	// directory, so it can be ignored.
+	files, _ := artifact.Files(ctx, f)
 	_, source := files[appfiles.ListName]
 	return source && slices.ContainsFunc(slices.Collect(maps.Keys(files)), appfiles.IsEnvFile)
 }
@@ -158,7 +160,8 @@ func envFileDenied(d artifact.Digest) error {
 	return api.Errorf(api.CodeDenied, "read package %s: its env files may hold passwords; ask for a token that can write", d.Short())
 }
 
-// frameWriter copies a response in pieces of the bulk connections' frame size. io.Copy would send half-filled frames.
+// frameWriter makes io.Copy use a buffer the size of one HTTP/2 frame, mesh.BulkFrame. The default buffer would fill only
+// half of each frame.
 type frameWriter struct{ http.ResponseWriter }
 
 func (w frameWriter) ReadFrom(r io.Reader) (int64, error) {
@@ -252,8 +255,8 @@ func (s *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
 	return api.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
 }
 
-// awaitPackage fetches a package, and waits until it has arrived, the fetch has failed, or ctx ends. If once is set, a
-// single failed attempt ends the wait.
+// awaitPackage fetches a package, and waits until it has arrived, the fetch has failed for good, or ctx ends. With failFast,
+// the first failed attempt ends the wait.
 func awaitPackage(ctx context.Context, k *packages.Keeper, d artifact.Digest, from string, once bool) packages.State {
 	for {
 		changed := k.Changed()

@@ -76,7 +76,8 @@ func (s *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest)
 	}
 
 	need := packages.Holders
-	if len(names) < need { // too few live voters (a tiny mesh, or lost voters), so use any host that is no worker
+	// Too few voters are alive, as in a tiny mesh. Fall back to all live hosts except workers, which are less trusted.
+	if len(names) < need {
 		names = slices.Collect(maps.Keys(addr))
 		need = min(need, len(names))
 	}
@@ -88,8 +89,8 @@ func (s *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest)
 	return out, need, nil
 }
 
-// replicatePackage copies a package to the targets, in order, until the required number of them (need) has it. A target that
-// fails is replaced by the next one. It returns the hosts that have the package.
+// replicatePackage copies a package to the targets, in order, until the required number of them have it. A target that fails
+// is replaced by the next one. It returns the hosts that have the package.
 func (s *packagesAPI) replicatePackage(ctx context.Context, d artifact.Digest, from string, targets []replicationTarget, need int) ([]string, error) {
 	var (
 		mu      sync.Mutex

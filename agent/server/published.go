@@ -21,8 +21,9 @@ type agentPort struct {
 	port intent.Port // the port's address is in port.Publish
 }
 
-// CheckPublished refuses intents that publish a port which ganglion itself uses, or that give the ingress an address
-// which is used otherwise. The ports of ganglion can differ by host, so they are taken from gossip.
+// CheckPublished rejects declarations that conflict with the mesh's own networking. An app must not publish a port that
+// ganglion itself uses on any host; those ports are taken from gossip. The ingress must not be given an IP address that is
+// already in use.
 func CheckPublished(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
 	var used []agentPort
 	for _, app := range in.Apps {
@@ -47,7 +48,8 @@ func CheckPublished(state *topology.State, members func() []gossip.Member, in in
 	return checkIngressAddress(state, members, in)
 }
 
-// agentPorts lists each port that ganglion uses once, described by the first host that uses it.
+// agentPorts lists the ports that ganglion itself uses, without duplicates. Each description names the first host found to
+// use the port.
 func agentPorts(state *topology.State, members []gossip.Member) (list []agentPort) {
 	seen := map[intent.Port]bool{}
 	add := func(what, at, protocol string) {

@@ -18,7 +18,7 @@ type reflexesAPI struct {
 	reflexes Reflexes
 }
 
-// getReflexes lists all declared reflexes, including those inside apps.
+// getReflexes lists all self-healing rules, both the standalone ones and those declared inside apps.
 func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -50,7 +50,8 @@ func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 	return filterVisible(r, out, func(x api.Reflex) string { return x.App }), nil
 }
 
-// reflexRolloutWaitReason returns why the staged rollout of a reflex waits, as a suffix for its stage, or "".
+// reflexRolloutWaitReason returns why the gradual rollout of a rule is waiting, or "". The text starts with "; ", so that it
+// can be appended to the rollout's status.
 func reflexRolloutWaitReason(d *planner.Decision, rule string) string {
 	if d != nil {
 		for _, w := range d.Stages {
@@ -73,7 +74,7 @@ func (s *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// deleteSense removes a sense.
+// deleteSense removes a user-defined sensor, which is declared in a "sense" block.
 func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	res, err := commitDelete(r, s.raft, topology.SenseKey(name), topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})
@@ -84,13 +85,14 @@ func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// getLocalReflexes answers with the state of this host's reflexes, or with ?name= of one.
+// getLocalReflexes returns the state of the self-healing rules on this host. The query parameter "name" selects a single
+// rule.
 func (s *reflexesAPI) getLocalReflexes(r *http.Request, _ []byte) (any, error) {
 	list, err := s.reflexes.Explain(r.Context(), r.URL.Query().Get("name"))
 	return filterVisible(r, list, func(x api.LocalReflex) string { return x.App }), err
 }
 
-// getLocalVars answers with the variables that this host senses now.
+// getLocalVars returns the current values of the variables that rules can use on this host.
 func (s *reflexesAPI) getLocalVars(r *http.Request, _ []byte) (any, error) {
 	return s.reflexes.Vars(r.Context())
 }
@@ -104,7 +106,7 @@ func (s *reflexesAPI) postMute(_ *http.Request, body []byte) (any, error) {
 	return api.Version{Host: s.self.Name}, s.reflexes.Mute(req)
 }
 
-// postReset clears the limits and back-off of a reflex on this host.
+// postReset resets the action counters and the back-off of a self-healing rule on this host, so that it may act again.
 func (s *reflexesAPI) postReset(r *http.Request, body []byte) (any, error) {
 	var req api.ReflexAbout
 	if err := Decode(body, &req); err != nil {

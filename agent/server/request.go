@@ -37,8 +37,8 @@ func ReadBody(r *http.Request) ([]byte, error) {
 	return body, nil
 }
 
-// decodeFromAgent decodes a request from another agent. It allows unknown fields, so that an agent
-// of a later release does not look silent.
+// decodeFromAgent decodes a request from another agent. It allows unknown fields, because a newer release may add some. If
+// its reports were rejected for that, the host would appear to be down.
 func decodeFromAgent(body []byte, v any) error {
 	if err := json.Unmarshal(body, v); err != nil {
 		return api.Errorf(api.CodeInvalid, "read request: %v", err)

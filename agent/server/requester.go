@@ -50,7 +50,7 @@ func SocketUser(ctx context.Context, host string) string {
 	return callerLocal + "/" + name + "@" + host
 }
 
-// Bounds on the name of a user of a host, and on a result of SocketUser.
+// Maximum lengths of a Unix user name, and of a complete "local/USER@HOST" string.
 const (
 	maxUserName   = 32
 	maxSocketUser = 128

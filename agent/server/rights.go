@@ -14,30 +14,30 @@ import (
 // routeRight is the permission that a route requires of its callers. SECURITY.md lists the right of each route.
 type routeRight string
 
-// The rights that a route can require. Unless its comment says otherwise, each admits users of the local socket, hosts, and
-// operators without a token. In the first group, the comment says which operators with a token are admitted as well. A
-// handler may refuse more callers. No right admits a worker; see workers.go.
+// These are the permissions that a route can require. By default, each admits the fully trusted callers: the local socket,
+// other agents, and certificates of the operator role. The read and write permissions also admit users who logged in with a
+// token, as noted on each line. A handler may refuse further callers. Workers are authorized separately, in workers.go.
 const (
-	readAny   routeRight = "read"       // every operator; the handler leaves out the apps that rightsOf does not cover
-	readApp   routeRight = "read app"   // operators whose rights cover the {app} of the path
-	readMesh  routeRight = "read mesh"  // operators whose rights cover the whole mesh
-	writeAny  routeRight = "write"      // every operator who can write; the handler checks the apps with rightsOf
-	writeApp  routeRight = "write app"  // operators with write access to the {app} of the path
-	writeMesh routeRight = "write mesh" // operators with write access to the whole mesh
-	execApp   routeRight = "exec"       // like writeApp, but refuses an agent that acts on its own behalf
+	readAny   routeRight = "read"       // any token; the handler must hide the apps that the token does not cover
+	readApp   routeRight = "read app"   // tokens that cover the {app} in the URL path
+	readMesh  routeRight = "read mesh"  // tokens that cover the whole mesh
+	writeAny  routeRight = "write"      // any token with write access; the handler must check which apps it covers
+	writeApp  routeRight = "write app"  // tokens with write access to the {app} in the URL path
+	writeMesh routeRight = "write mesh" // tokens with write access to the whole mesh
+	execApp   routeRight = "exec"       // like writeApp, but an agent may only forward a user's request, not make one
 
-	// No operator's token grants the following rights.
+	// The permissions below are never available to users who logged in with a token.
 
 	asMember routeRight = "member"
-	asAdmin  routeRight = "admin"    // local root and operators; refuses an agent that acts on its own behalf
+	asAdmin  routeRight = "admin"    // local root and operator certificates; an agent may only forward their requests
 	readKeys routeRight = "keys"     // local root and operators; refuses hosts and forwarded requests
 	atSocket routeRight = "socket"   // only the local socket
 	asAgent  routeRight = "agent"    // only hosts
 	asHost   routeRight = "on hosts" // hosts and the local socket
 )
 
-// admits reports whether the caller c may use a route that requires this right. It is only for callers without an operator's
-// token; grantedBy decides for the others. The result who describes the allowed callers, for an error message.
+// admits reports whether a caller has this permission. It also returns a description of the allowed callers, for an error
+// message. For users who logged in with a token, use grantedBy instead.
 func (need routeRight) admits(c caller) (who string, ok bool) {
 	switch need {
 	case readAny, readApp, readMesh, writeAny, writeApp, writeMesh, asMember:
@@ -56,7 +56,8 @@ func (need routeRight) admits(c caller) (who string, ok bool) {
 	return "callers with a known right", false
 }
 
-// tokenAccess returns the access, read or write, that a token needs for the right. It is empty if no token is enough.
+// tokenAccess returns the access level, read or write, that a token must have for this permission. It returns "" for a
+// permission that tokens can never have.
 func (need routeRight) tokenAccess() topology.Can {
 	switch need {
 	case readAny, readApp, readMesh:
@@ -81,8 +82,8 @@ func (need routeRight) grantedBy(has topology.Rights, app string) bool {
 	return has.Covers(app)
 }
 
-// rightsOf returns the rights of the caller of r. A caller without a token gets write access to the whole mesh, because
-// the route's right has already restricted such callers.
+// rightsOf returns which apps the caller may read or change. Only tokens carry such limits. For any other caller it returns
+// full rights, because the router has already checked that the caller may use this route.
 func rightsOf(r *http.Request) topology.Rights {
 	if op, ok := operatorOf(r); ok {
 		return op.Rights

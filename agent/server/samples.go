@@ -7,7 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// samplesAPI measures the values that live programs read.
+// samplesAPI answers the leader's requests for metrics of this host, which feed users' controller programs such as
+// autoscalers.
 type samplesAPI struct {
 	host   string
 	sample func(context.Context, api.SampleRequest) api.Samples

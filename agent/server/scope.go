@@ -30,7 +30,8 @@ func filterVisible[T any](r *http.Request, list []T, app func(T) string) []T {
 	})
 }
 
-// checkCoveredByRights refuses an app, reflex/NAME or sense/NAME that the caller's rights do not cover.
+// checkCoveredByRights returns an error unless the caller's rights cover the named declaration. The name is that of an app,
+// or has the form KIND/NAME for other declarations.
 func checkCoveredByRights(r *http.Request, verb, name string) error {
 	if rightsOf(r).Covers(name) {
 		return nil
@@ -47,8 +48,8 @@ func deniedError(op api.Operator, what string) error {
 	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; ask for a token with more rights", what, op.Name, op.Rights, uncoveredAppClause(op))
 }
 
-// checkDeclarationAccess refuses an apply or a plan that affects more than the caller's apps. The parameter in holds the
-// validated declarations of req.
+// checkDeclarationAccess rejects an apply or a dry run that would affect anything beyond the caller's own apps. It expects
+// the request's declarations in validated form.
 func checkDeclarationAccess(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
 	op := operatorWithCurrentApps(r, state)
 	switch {
@@ -67,14 +68,16 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 	return permitIntents(op, state, api.ApplyRequest{}, in)
 }
 
-// permitIntents is like Permit, and also takes the set and the secrets of req into account.
+// permitIntents rejects declarations that exceed the rights of a token that is limited to some apps. Unlike Permit, it also
+// considers the project that the request applies to, and the secret values that it carries.
 func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
 	op = withRightsForNewApps(op, state, in.Apps)
 	if !op.Scoped() {
 		return nil
 	}
 
-	// Outside of apps, a scoped operator may only repeat declarations that exist already.
+	// A token that is limited to some apps may change only apps. Other declarations, such as backup targets, are accepted
+	// only if they are identical to the stored ones.
 	same := unchangedSharedIntentKeys(op, state, req.Set, in)
 	for kind, name := range in.Names() {
 		if slices.Contains(same, topology.KeyOf(kind, name)) {
@@ -116,7 +119,7 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 				return deniedError(op, "keep app "+other+" away from app "+app.Name+" (place.avoid)")
 			}
 		}
-		for name, n := range app.Networks { // an external network may contain apps of any set
+		for name, n := range app.Networks { // an external network would give access to the apps of other projects
 			if n.External && !stored.Spec.Networks[name].External {
 				return deniedError(op, "add app "+app.Name+" to the external network "+name)
 			}
@@ -157,8 +160,9 @@ func checkRollbackAccess(r *http.Request, state *topology.State, stored topology
 // secret is new if neither the declared nor the stable version uses it. The operator could read such a secret by having the
 // app print it.
 //
-// No operator owns the secret that holds a TLS certificate. Declaring an ingress route does not prove a right to its DNS
-// name, because the DNS hook and the mesh's CA also issue certificates for names that other apps serve.
+// A secret that holds a TLS certificate and its key never counts as the operator's own, even if the app has a route for that
+// domain. The mesh can issue certificates for domains that other apps serve, so the operator could use the key to
+// impersonate those apps.
 func findNewlyUsedSecret(stored topology.App, next intent.App, owns func(string) bool) (name string, ok bool) {
 	for name, use := range next.Secrets {
 		name = topology.StoredSecret(name, use)
@@ -201,7 +205,7 @@ func visibleUsage(r *http.Request, u api.HostUsage) api.HostUsage {
 	return u
 }
 
-// visibleReflexTroubles returns the troubles of the reflexes that the caller of r may see.
+// visibleReflexTroubles filters a list of problems with self-healing rules down to the apps that the caller may see.
 func visibleReflexTroubles(r *http.Request, list []api.ReflexTrouble) []api.ReflexTrouble {
 	return filterVisible(r, list, func(t api.ReflexTrouble) string { return t.App })
 }
@@ -281,8 +285,8 @@ func maySeeEventLine(has topology.Rights, line []byte) bool {
 	return err == nil && maySeeEvent(has, e)
 }
 
-// visibleCauses returns the events of an explanation that the caller may see. Events of hosts
-// stay, because they explain why copies have moved.
+// visibleCauses filters the chain of events shown by "ganglion why" down to those that the caller may see. Events about
+// hosts stay, because they explain why copies have moved.
 func visibleCauses(r *http.Request, chain []events.Event) []events.Event {
 	has := rightsOf(r)
 	return slices.DeleteFunc(append([]events.Event{}, chain...), func(e events.Event) bool {

@@ -38,13 +38,16 @@ func permitBackupChange(op api.Operator, was, next intent.App) error {
 		return deniedError(op, "end the backup of app "+was.Name)
 	case !b.Keep.Covers(before.Keep):
 		return deniedError(op, "shorten backup.keep of app "+was.Name)
-	case !reflect.DeepEqual(b, longer): // a rare schedule, or a source that saves nothing, would in effect end the backup
+	// Only the retention may change. Any other change could disable the backup in effect, for example a yearly schedule or a
+	// dump command that prints nothing.
+	case !reflect.DeepEqual(b, longer):
 		return deniedError(op, "change the schedule or the source of the backup of app "+was.Name)
 	}
 	return nil
 }
 
-// permitAppRemoval refuses to delete an app that has a backup.
+// permitAppRemoval keeps a user whose token is limited to some apps from deleting an app that has backups, because that
+// would stop them.
 func permitAppRemoval(op api.Operator, state *topology.State, name string) error {
 	app, _ := state.App(name)
 	if _, saved := app.Spec.Backup(); saved && op.Scoped() {

@@ -11,9 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// permitConfined checks an app that is declared with a confined token. It refuses the app if it gains privileges on a host,
-// or could take connections meant for other apps. set is the set of apps that the request names, and beside lists all apps
-// in the request.
+// permitConfined enforces the limits of a "confined" token, which may deploy only unprivileged apps. It rejects an app that
+// would gain privileges on a host, or could intercept connections meant for other apps. For other tokens it returns nil.
 func permitConfined(op api.Operator, state *topology.State, set string, app intent.App, beside []intent.App) error {
 	if !op.Confined {
 		return nil
@@ -38,7 +37,8 @@ func permitConfined(op api.Operator, state *topology.State, set string, app inte
 	return nil
 }
 
-// checkConfinedTokenVersion makes those checks of a confined token that apply to a rollback as well as to an apply.
+// checkConfinedTokenVersion rejects an app spec that needs privileges on a host, if the operator's token may deploy only
+// unprivileged apps. It also checks the app's dependencies. Both apply and rollback use it.
 func checkConfinedTokenVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
 	if !op.Confined {
 		return nil
@@ -52,8 +52,8 @@ func checkConfinedTokenVersion(op api.Operator, state *topology.State, app inten
 	return permitAppDependencies(op, state, app)
 }
 
-// permitAppDependencies refuses a new dependency on another operator's app, if the mesh has confined_reach=own. A copy may
-// connect to the apps that it refers to or starts after.
+// permitAppDependencies rejects a new dependency on an app outside the operator's rights, if the mesh has the setting
+// confined_reach=own. Declaring a dependency opens network access to that app, so it would bypass the isolation.
 func permitAppDependencies(op api.Operator, state *topology.State, app intent.App) error {
 	if topology.BoundariesOf(state).ConfinedReach != topology.BoundaryOwn {
 		return nil
@@ -75,8 +75,8 @@ func referredApps(app intent.App) (names []string) {
 	return names
 }
 
-// findAddedNetworkNameField compares an app with its earlier declaration (was), and returns the name of a field that gives
-// it a new short DNS name or adds it to a network. It returns "" if there is none.
+// findAddedNetworkNameField compares two specs of an app. It returns the name of a field that gives the app a new short DNS
+// name or adds it to a network, or "" if there is none.
 func findAddedNetworkNameField(was, app intent.App) string {
 	if app.Service != was.Service && app.Service != "" {
 		return "service"
@@ -98,7 +98,8 @@ func confinedError(op api.Operator, app intent.App, right topology.HostRight) er
 		app.Name, clip.Text(right.Field), right.Does, op.Name, cmp.Or(right.Way, "remove it, or apply the app with more rights"))
 }
 
-// uncoveredAppClause returns a clause for an error that names the first app which a confined token does not cover, or "".
+// uncoveredAppClause returns an addition to an access error, such as ", but not app web, whose ...". It explains that a
+// token restricted to unprivileged apps has lost access to a privileged one. It returns "" if there is no such app.
 func uncoveredAppClause(op api.Operator) string {
 	for _, app := range slices.Sorted(maps.Keys(op.Withheld)) {
 		return ", but not app " + app + ", whose " + op.Withheld[app]

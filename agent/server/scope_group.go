@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// checkColocationAccess refuses a declaration by which an app would share the files, the network namespace or the host of another
-// operator's app. Ties that the app already has stay allowed.
+// checkColocationAccess rejects a declaration by which an app would begin to share a volume, a network namespace or a host
+// with an app outside the operator's rights. Sharing that already exists stays allowed.
 func checkColocationAccess(op api.Operator, state *topology.State, next intent.App) error {
 	stored, _ := state.App(next.Name)
 	for _, partner := range newlyGroupedApps(stored, next) {
@@ -33,8 +33,8 @@ func checkColocationAccess(op api.Operator, state *topology.State, next intent.A
 	return nil
 }
 
-// newlyGroupedApps returns the apps with which next newly shares a host, a network namespace or a volume. It compares next
-// with the declared and the stable version.
+// newlyGroupedApps lists the apps with which an app would begin to share a host, a network namespace or a volume. It
+// compares the new spec with the current and the last stable one.
 func newlyGroupedApps(stored topology.App, next intent.App) (apps []string) {
 	had := []intent.App{stored.Spec, stored.Versions[stored.Stable]}
 	for _, name := range next.Place.With {
@@ -76,8 +76,8 @@ func checkRightsCoverGroup(r *http.Request, state *topology.State, verb, app str
 	return nil
 }
 
-// checkRollbackTargetAccess refuses a rollback to a version that the caller's token does not allow: one that ties the app to
-// other operators' apps, breaks the token's confinement, or weakens the app's backup.
+// checkRollbackTargetAccess keeps a rollback from bypassing the limits of the caller's token. The old version must not newly
+// share resources with other users' apps, need host privileges that the token forbids, or weaken the app's backup.
 func checkRollbackTargetAccess(r *http.Request, state *topology.State, stored topology.App, target intent.App) error {
 	op, _ := operatorOf(r)
 	if !op.Scoped() {

@@ -23,7 +23,8 @@ func visibleImages(r *http.Request, state *topology.State, all api.Images) api.I
 		return owners[im.Name].Scoped() && !has.Includes(owners[im.Name])
 	})
 	for name := range all.For {
-		// The operator of a set also declares apps that the set does not have yet.
+		// all.For lists the existing apps that may use an image. Hide that list for other users' images. Also drop it for
+		// the caller's own images, so that it does not exclude apps which the caller is about to create.
 		if owner := owners[name]; !has.Includes(owner) || owner.Includes(has) {
 			delete(all.For, name)
 		}
@@ -31,7 +32,8 @@ func visibleImages(r *http.Request, state *topology.State, all api.Images) api.I
 	return all
 }
 
-// imageOwners returns the owner of each image name, as the rights with which it was pushed.
+// imageOwners maps each image name to the rights of the token that pushed it. Those rights decide who may see or replace the
+// image.
 func imageOwners(state *topology.State) map[string]topology.Rights {
 	owners := map[string]topology.Rights{}
 	for _, n := range topology.ImagesOf(state).Named {
@@ -40,8 +42,8 @@ func imageOwners(state *topology.State) map[string]topology.Rights {
 	return owners
 }
 
-// checkImageNameAccess refuses to change an image name that also applies to apps outside the caller's rights. It returns the
-// rights that become the name's owner.
+// checkImageNameAccess lets a caller replace or remove an image name only with at least the rights of whoever pushed it. It
+// returns the caller's rights, to be stored with the name for later checks.
 func checkImageNameAccess(r *http.Request, state *topology.State, verb, name string) (topology.Rights, error) {
 	has := tokenRights(r, state)
 	if !has.Scoped() {

@@ -23,8 +23,8 @@ func tokenRights(r *http.Request, state *topology.State) topology.Rights {
 	return rightsOf(r)
 }
 
-// operatorWithCurrentApps returns the operator of r, with the apps that its token covers in state. For a token that is
-// limited to a set, or confined, those apps may have changed since the request began.
+// operatorWithCurrentApps returns the calling operator, with the list of permitted apps recomputed from the given state.
+// That list may have changed since the request was authorized, for example because an app has joined the token's project.
 func operatorWithCurrentApps(r *http.Request, state *topology.State) api.Operator {
 	op, _ := operatorOf(r)
 	if t, ok := state.Token(op.ID); ok && t.OfOperator() {
@@ -33,11 +33,13 @@ func operatorWithCurrentApps(r *http.Request, state *topology.State) api.Operato
 	return op
 }
 
-// isNamedAfter reports whether name equals set, or begins with set and a hyphen.
+// isNamedAfter reports whether a name follows a project's naming scheme. For the project "shop", both "shop" and "shop-db"
+// do.
 func isNamedAfter(set, name string) bool { return name == set || strings.HasPrefix(name, set+"-") }
 
-// withRightsForNewApps returns op with rights for the new apps that it may add to its set. They must be named after the set, so
-// that op cannot read the logs and events left by other operators' deleted apps.
+// withRightsForNewApps extends a project's token to the apps that the request is about to create. Their names must start
+// with the project's name. Logs and events are stored by app name, so a freely chosen name could expose those of someone
+// else's deleted app.
 func withRightsForNewApps(op api.Operator, state *topology.State, apps []intent.App) api.Operator {
 	op.Apps = slices.Clone(op.Apps)
 	for _, app := range apps {
@@ -48,15 +50,17 @@ func withRightsForNewApps(op api.Operator, state *topology.State, apps []intent.
 	return op
 }
 
-// ownsSet reports whether a set belongs to an operator alone. The operator must cover all apps of the set, and its token
-// must be for that set or for an app that is named after the set.
+// ownsSet reports whether a project, a group of apps that are applied together, belongs entirely to the operator. The
+// operator needs rights to every app in it. The token must also name the project, or an app with the project's name as its
+// prefix.
 func ownsSet(op api.Operator, state *topology.State, set string) bool {
 	named := op.Set == set || op.Set == "" && slices.ContainsFunc(op.Apps, func(app string) bool { return isNamedAfter(set, app) })
 	return set != "" && named && !slices.ContainsFunc(state.Declared(set).Apps, func(a intent.App) bool { return !op.Covers(a.Name) })
 }
 
-// checkSetMembershipAccess refuses a request that takes apps out of the operator's set. For a confined token, it also refuses to add
-// apps to another operator's set, because the apps of a set share a network.
+// checkSetMembershipAccess restricts which project an operator may put apps into. A token for one project cannot put them
+// into another. A token restricted to unprivileged apps cannot add them to someone else's project, because the apps of a
+// project share a network.
 func checkSetMembershipAccess(op api.Operator, state *topology.State, set string, apps []intent.App) error {
 	for _, app := range apps {
 		was, exists := state.SetOf(app.Name)
@@ -71,17 +75,17 @@ func checkSetMembershipAccess(op api.Operator, state *topology.State, set string
 	return nil
 }
 
-// mayPrune reports whether an operator with limited rights may remove all declarations of a set, except those whose keys are
-// listed in stay. That needs a token for the set itself. A token for named apps is not enough, because another app could
-// enter the set before the commit.
+// mayPrune reports whether an operator with limited rights may prune a project, which deletes its declarations that the
+// request omits. The operator needs rights to all of its declarations except the kept ones. The token must be for the
+// project as a whole: with a token for named apps, someone else's app could join the project before the commit.
 func mayPrune(op api.Operator, state *topology.State, set string, stay []string) bool {
 	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(stay, key) }
 	return op.Set != "" && set == op.Set && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), foreign)
 }
 
-// unchangedSharedIntentKeys returns the keys of the non-app declarations that the request repeats exactly as they are
-// stored. It considers the backup targets and notifications of the operator's set, and the host blocks of any set. Allowing
-// those lets a pipeline apply the same file that an administrator has applied first.
+// unchangedSharedIntentKeys lists the backup targets, webhooks and host settings that a request contains but does not
+// change. A token limited to some apps may submit those, so that a CI pipeline can reapply a file that an administrator has
+// applied first. Backup targets and webhooks count only within the operator's own project.
 func unchangedSharedIntentKeys(op api.Operator, state *topology.State, set string, in intent.Intents) (keys []string) {
 	keys = topology.RepeatedHostBlocks(state, in)
 	if len(in.BackupTargets)+len(in.Notifies) == 0 || set != op.Set && !ownsSet(op, state, set) {
@@ -105,8 +109,8 @@ func unchangedSharedIntentKeys(op api.Operator, state *topology.State, set strin
 	return keys
 }
 
-// ownsSecret reports whether the operator of a set may give a secret to its apps, and set the secret's value. The secret
-// must have been created by an apply of that set, or by this request, and nothing outside the set may use it.
+// ownsSecret reports whether a user with a token for one project may use a secret and change its value. The secret must have
+// been created by that project, possibly in this very request, and nothing outside the project may use it.
 func ownsSecret(op api.Operator, state *topology.State, name string, values map[string][]byte) bool {
 	if op.Set == "" || !op.Allows(topology.CanWrite) {
 		return false
@@ -119,7 +123,8 @@ func ownsSecret(op api.Operator, state *topology.State, name string, values map[
 	return x.Owner() == op.Set && !slices.ContainsFunc(topology.SecretUses(state)[name], foreign) && !topology.MeshUses(state, name)
 }
 
-// forbiddenSecretValue returns the name of a secret in values whose value the caller of r may not set, if there is one.
+// forbiddenSecretValue checks the secrets that a request wants to write. It returns the name of the first one that the
+// caller may not write, if there is one.
 func forbiddenSecretValue(r *http.Request, state *topology.State, values map[string][]byte) (name string, ok bool) {
 	if writeMesh.grantedBy(rightsOf(r), "") {
 		return "", false

@@ -148,8 +148,8 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 	}
 
 	if node := s.raft.Node(); node != nil && current.Generated {
-		// No user knows a generated value, so the mesh should keep it when it is replaced. Raise the mesh to the feature
-		// level that keeps earlier values, if all voters support it.
+		// The current value was generated, so no user has a copy with which to undo this change. Try to raise the mesh to
+		// the feature level that retains replaced values.
 		_ = node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
 	}
 
@@ -194,7 +194,7 @@ func (s *secretsAPI) postValues(r *http.Request, body []byte) (any, error) {
 	return s.vault.Values(r.Context(), req.Host, req.Wanted)
 }
 
-// postKeys returns the keys that encrypt secrets to another Raft server.
+// postKeys gives another Raft server the keys with which secrets are encrypted.
 func (s *secretsAPI) postKeys(r *http.Request, body []byte) (any, error) {
 	var req api.SecretKeysRequest
 	if err := decodeFromAgent(body, &req); err != nil {
@@ -227,8 +227,8 @@ func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 	return nil, nil
 }
 
-// restoreSecrets returns the request's Restore with the secrets that the mesh lacks. It also returns the names of the
-// secrets that cannot be restored.
+// restoreSecrets prepares the secrets of a snapshot for a restore: those that the mesh lacks are re-encrypted with its
+// current key. It returns the resulting restore command, and the names of the secrets that could not be decrypted.
 func (s *secretsAPI) restoreSecrets(r *http.Request, state *topology.State, req api.RestoreRequest) (topology.Restore, []string, error) {
 	if len(req.Restore.Secrets) == 0 {
 		return req.Restore, nil, nil

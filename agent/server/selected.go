@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// setUnselectedSince sets ServiceStatus.UnselectedSince, the time since which a port has had no selected copy. The time
-// before the first copy was ready does not count.
+// setUnselectedSince records in an app's status since when none of its copies has had the role that one of its ports routes
+// to, such as a database's primary. The time before the first copy was ready does not count.
 func setUnselectedSince(st topology.AppStatus, obs topology.Observations, reports HostReports) {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {

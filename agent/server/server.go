@@ -56,7 +56,7 @@ type Config struct {
 	Copies    Copies
 	Usage     Usage
 	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
-	Sample    func(context.Context, api.SampleRequest) api.Samples // measures the values that live programs read on this host
+	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for users' controller programs
 	Outputs   *output.Store                                        // nil: the driver keeps no output
 	Data      *data.Keeper
 	Mirrors   *mirrors.Keeper
@@ -74,7 +74,7 @@ type Config struct {
 	Log      *debuginfo.Log // the last lines of Logger
 	DataDir  string
 
-	CertificateLife time.Duration // the validity period of the certificate of a host that renews it
+	CertificateLife time.Duration // lifetime of a joining host's certificate, unless its release cannot renew it
 
 	NeverVoter bool // refuse to start a Raft server
 	// Serve, if set, overrides the assignments that this voter serves. It is for tests.
@@ -95,7 +95,8 @@ type Host interface {
 	Leave(ctx context.Context) error
 	// ForceLeave stops the copies of this host and forgets the mesh. It asks no leader.
 	ForceLeave(ctx context.Context) error
-	// NoteDuplicate records that the machine at addr has this host's identity. If over is set, it no longer does.
+	// NoteDuplicate records that the machine at addr is a clone with this host's identity. The boolean is true if that
+	// conflict has been resolved.
 	NoteDuplicate(addr string, over bool)
 	// GivesWay reports whether this machine is giving up its identity, because another machine uses it.
 	GivesWay() bool
@@ -110,7 +111,8 @@ type Leader interface {
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
 	// Addresses returns the floating addresses that a host holds, or that some host should hold.
 	Addresses(*topology.State) []api.MeshAddress
-	// AskForPaths has the hosts report on paths that an app is about to mount.
+	// AskForPaths asks all hosts to check the given file system paths, which an app is about to mount. The results arrive in
+	// their next reports.
 	AskForPaths(paths []string)
 	// Retire takes a host out of the quorum.
 	Retire(hostID string)
@@ -122,10 +124,11 @@ type Leader interface {
 // HostReports holds the last report of each host at the leader.
 type HostReports interface {
 	Of(host string, now time.Time) mesh.Reported
-	// LastSelected returns the last time at which a port may have had a selected copy.
+	// LastSelected returns when an app's port was last known to have a copy in the role that it routes to, such as a
+	// database's primary.
 	LastSelected(app, port string) time.Time
-	// Complete applies an incremental report, whose encoding has size bytes, to the host's last report. It reports false
-	// if the host has to send a complete report.
+	// Complete rebuilds a host's full report by applying a diff to its last one. The last argument is the diff's encoded
+	// length in bytes. It returns false if the host must send a full report instead.
 	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
 	// Withdrawn returns the ready copies that get no new connections.
 	Withdrawn() names.Withdrawals
@@ -144,9 +147,10 @@ type Grants interface {
 	Act(ctx context.Context, req api.ActRequest, key string) error
 }
 
-// Reflexes is the reflex runtime of this host. Its errors are errors of the API.
+// Reflexes gives access to the self-healing rules that run on this host. Its methods return *api.Error values, which can be
+// sent to the client unchanged.
 type Reflexes interface {
-	// Explain returns the state of the reflexes with the given name, or of all if name is empty.
+	// Explain returns the current state of the named rule, or of all rules if the name is empty.
 	Explain(ctx context.Context, name string) ([]api.LocalReflex, error)
 	Vars(context.Context) ([]api.ReflexVar, error)
 	// Troubles returns the reflexes of this host that need an operator's attention.
@@ -164,7 +168,8 @@ type Names interface {
 // Services keeps the service addresses of this host.
 type Services interface {
 	Describe() api.Services
-	// TryCopies has another host test connections to this host's ready copies of an app. The result is by copy and port.
+	// TryCopies checks that an app's ready copies on this host are reachable from outside, by asking another host to connect
+	// to them. The result is keyed by copy and then by port.
 	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
 	// TryLink sends datagrams to a host through the overlay link, and returns the size of the largest.
 	TryLink(host string, req api.TryLinkRequest) (mtu int, err error)

@@ -28,7 +28,8 @@ import (
 const (
 	// tryHostsAtOnce is how many hosts test the ports of their copies at the same time, for one request.
 	tryHostsAtOnce = 64
-	// tryTimeout bounds a request to test ports. It leaves each host time to ask two others.
+	// tryTimeout limits a reachability test of an app's ports. Each host asks another host to connect to it, and there is
+	// enough time to try a second one.
 	tryTimeout = 8 * time.Second
 )
 
@@ -147,8 +148,8 @@ func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh
 	asking.Wait()
 }
 
-// serviceNotes returns notes on restrictions in how an app's copies are reached, and how they reach other apps. Each
-// restriction is listed once, with the first copy or host that has it.
+// serviceNotes returns warnings about an app's connectivity, such as a port that listens only on loopback. Each warning
+// appears once, and names the first copy or host that is affected.
 func serviceNotes(state *topology.State, st topology.AppStatus, reports HostReports, alone bool) (notes []string) {
 	app, _ := state.App(st.App)
 	refers, now, seen := len(app.Spec.References()) > 0, time.Now(), map[string]bool{}

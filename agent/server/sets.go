@@ -12,7 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// getSets lists the apps with their sets. With ?able=true it adds the capabilities of the mesh.
+// getSets lists each app with the project, or set, that it was applied in. If the query has able=true, the response also
+// says which features the mesh supports.
 func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
 	if r.URL.Query().Get("able") != "true" {
 		state, err := s.raft.Settled(r.Context())
@@ -59,7 +60,8 @@ func visibleSets(r *http.Request, state *topology.State) api.Sets {
 	return sets
 }
 
-// checkTakeFromOtherSet refuses a request that moves intents out of another set, unless the request sets Take.
+// checkTakeFromOtherSet rejects a request that would take over declarations which belong to another project. The user can
+// allow that explicitly, through req.Take.
 func checkTakeFromOtherSet(state *topology.State, req api.ApplyRequest) error {
 	if why := state.CheckTaking(req.Set, req.Intents); why != nil && !req.Take {
 		return mesh.Rejection(why)

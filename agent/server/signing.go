@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// signWait is how long a request with a signature waits for the package. It is shorter than a
-// forwarder's timeout; the client repeats the request until the package has arrived.
+// signWait is how long the leader waits for a package to download before it verifies a signature. It must answer before a
+// host that proxies the request times out. The client retries until the package has arrived.
 const signWait = 5 * time.Second
 
 // signingAPI serves the signing policy and checks signatures, at the leader.

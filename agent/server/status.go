@@ -41,8 +41,8 @@ type statusAPI struct {
 	vault   *secrets.Vault
 }
 
-// getStatus answers with the status of all apps, or with ?app= of one. With ?after=CURSOR it first waits up to
-// maxStatusWait until the status may have changed since that answer.
+// getStatus returns the status of all apps, or of the one named by the query parameter "app". Each response has a cursor.
+// Passing it back as "after" makes the request a long poll, which waits up to maxStatusWait for a change.
 func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	if after := q.Get("after"); after != "" {
@@ -68,8 +68,9 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	return valueWithCursor{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
 }
 
-// isDeletedFromOwnSet reports whether app no longer exists and, judging by its name, belonged to the set of apps that the
-// caller's token covers. The caller may still read its status, to see when its copies are gone.
+// isDeletedFromOwnSet reports whether an app has been deleted from the project that the caller's token is for. The
+// declaration is gone, so it goes by the app's name prefix. The caller may still read such an app's status, to see when its
+// copies have stopped.
 func (s *statusAPI) isDeletedFromOwnSet(r *http.Request, app string) bool {
 	set, node := rightsOf(r).Set, s.raft.Node()
 	if set == "" || node == nil || !isNamedAfter(set, app) {
@@ -88,7 +89,8 @@ func (s *statusAPI) cursor() string {
 	return fmt.Sprintf("%s-%d-%d", s.self.Life, index, s.reports.Version())
 }
 
-// awaitChange blocks until the cursor differs from after.
+// awaitChange blocks until the status may have changed since the response that had the given cursor, but at most
+// maxStatusWait.
 func (s *statusAPI) awaitChange(ctx context.Context, after string) {
 	ctx, cancel := context.WithTimeout(ctx, maxStatusWait)
 	defer cancel()

@@ -46,7 +46,8 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	// With an idempotency key, a repeated request would store nothing and return an invalid token.
+	// Drop the idempotency key. A retried request generates a new secret, but Raft would skip its command as a duplicate.
+	// The client would then get a token that was never stored.
 	r.Header.Del(api.HeaderRequest)
 	if _, err := commit(r, s.raft, topology.Command{PutToken: &put}); err != nil {
 		return nil, err
@@ -54,8 +55,9 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	return made, nil
 }
 
-// NewToken returns a new token and the command that stores it. In a mesh below the feature level topology.AccessLevel, a
-// plain join token is stored without TokenTerms, so that the request neither fails nor raises the level.
+// NewToken returns a new token and the Raft command that stores it. Older releases cannot store a token's expiry or limits.
+// So while the mesh is still at their feature level, a join token requested without limits is stored in the old format and
+// never expires. That keeps the mesh compatible with those releases.
 func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {

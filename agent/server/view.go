@@ -36,7 +36,7 @@ func (s *leaderView) observedState(ctx context.Context) (*topology.State, topolo
 			return nil, topology.Observations{}, err
 		}
 		obs := s.leader.Observations(state)
-		obs.Freeze = topology.Freeze{} // plans ignore the freeze
+		obs.Freeze = topology.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users plan or request
 		if obs.Settled {
 			return state, obs, nil
 		}
@@ -88,7 +88,7 @@ func (s *leaderView) raftServers() []api.Peer {
 	return out
 }
 
-// dataOfRemovedApps lists, by host, the data of the apps that changes remove.
+// dataOfRemovedApps lists, for each host, the data of the apps that the given changes would delete.
 func (s *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.Change) (out []topology.AppData) {
 	gone := func(d topology.AppData) bool {
 		return slices.ContainsFunc(changes, func(c intent.Change) bool {
@@ -156,8 +156,8 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 	return out
 }
 
-// dataOutsideVolumes lists an app's data outside of volumes, which a move would leave behind: a changed file of the app,
-// many scratch files, or much data in the STATE_DIR of an app without volumes.
+// dataOutsideVolumes finds data that an app has written outside its volumes, and that would be lost if a copy moved. It
+// looks for modified config files, a large container layer, and a large STATE_DIR in an app that has no volumes.
 func (s *leaderView) dataOutsideVolumes(state *topology.State, app string) (out []topology.AppData) {
 	a, ok := state.App(app)
 	stays := a.KeepsData() || a.Spec.PerHost
@@ -187,8 +187,8 @@ func (s *leaderView) dataOutsideVolumes(state *topology.State, app string) (out 
 	return out
 }
 
-// dataLeftByPlan lists the data that the moves of a plan leave behind, and the data of apps that the plan changes
-// without giving them a volume.
+// dataLeftByPlan lists the data outside of volumes that a planned change puts at risk. It covers the copies that would move
+// and the apps that would be updated. An app's STATE_DIR is not listed for an update that changes its volumes.
 func (s *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (out []topology.AppData) {
 	moves := p.Moves
 	if p.IfRemoved != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// This file restricts workers, the hosts that may only run their copies. Workers are not checked against the rights of
-// routes. They may call only the routes that this file lists.
+// This file authorizes the requests of workers, the less trusted hosts that may only run their copies. The normal route
+// permissions do not apply to them. Instead, they may call only the routes in the allowlist below.
 
-// worker returns the name of the worker that is the original caller, if it is one.
+// worker reports whether the request originally came from a worker host, and returns that host's name.
 func (c caller) worker() (name string, ok bool) {
 	return strings.CutPrefix(c.origin(), trust.RoleWorker+"/")
 }
@@ -35,7 +35,9 @@ type workerGate struct {
 
 // admits reports whether the named worker may call a route.
 func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
-	switch pattern { // each of these handlers serves only what the leader has ordered for the caller
+	// These routes are safe for any worker, because their handlers serve only the caller's own affairs, such as a data
+	// transfer that the leader has assigned to it.
+	switch pattern {
 	case "POST /v1/local/data/{id}/{what}", "POST /v1/local/mirrors/{app}/{id}", "POST /v1/try", "POST /v1/try/link", "POST /v1/duplicate":
 		return true
 	}
@@ -51,7 +53,7 @@ func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
 	case "GET /v1/names":
 		return true // a worker's copies need the names table to reach other apps
 	case "GET /v1/operators/{id}":
-		return true // a worker must check the token of an operator who runs a command beside its copy
+		return true // a worker must verify the token of a user who runs "ganglion exec" on it
 	case "GET /v1/status": // only for a single app; statusForWorker reduces the answer
 		return r.URL.Query().Get("app") != "" && len(r.URL.Query()) == 1
 	case "POST /v1/hosts/{host}/drain": // a worker may drain itself in order to leave the mesh
@@ -71,8 +73,8 @@ func (g *workerGate) checkWorker(pattern, name string, r *http.Request) error {
 	return api.Errorf(api.CodeDenied, "%s: host %s is a worker, and may only run its copies", describeRequest(r), name)
 }
 
-// checkSocketRequest returns an error if this host is a worker and a request at its socket needs other hosts. Those
-// would refuse it with a less helpful error.
+// checkSocketRequest rejects a command entered on a worker if serving it would involve other hosts. They would deny the
+// worker's request anyway, but with a less helpful error.
 func (g *workerGate) checkSocketRequest(pattern string) error {
 	local := []string{"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug", "GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave"}
 	if !g.self.Worker() || strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
@@ -104,14 +106,15 @@ func statusForWorker(st topology.AppStatus) topology.AppStatus {
 	return out
 }
 
-// isCredibleEvent reports whether to accept an event that member m has sent. A worker may send only the events that a
-// worker records.
+// isCredibleEvent reports whether to trust an event received from a member. Workers are less trusted, so their events are
+// accepted only if they are of a kind that the worker itself could have emitted, and not, for example, a leader's decision.
 func isCredibleEvent(m gossip.Member, e events.Event) bool {
 	return !mesh.IsWorker(m) || events.WorkerRecords(m.Name, e)
 }
 
-// dropCopiesNotPlacedOn removes from a worker's status answer the copies that the state does not place on that worker. Without a
-// leader, exec and cp go to the hosts that such answers name.
+// dropCopiesNotPlacedOn filters a worker's status response down to the copies that really are assigned to it. Without a
+// leader, "ganglion exec" and "ganglion cp" use these responses to locate a copy. A malicious worker could otherwise attract
+// such sessions by claiming copies of other hosts.
 func dropCopiesNotPlacedOn(state *topology.State, host string, answer []topology.AppStatus) []topology.AppStatus {
 	for i, st := range answer {
 		answer[i].Copies = slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool {

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// dnsHeartbeatInterval is how often the copies' DNS server signals to the kernel that it is alive.
+	// dnsHeartbeatInterval is how often the copies' DNS server sends a heartbeat packet. The nftables rules direct queries
+	// to that server only while they see its heartbeats.
 	dnsHeartbeatInterval = kernel.DNSLapse * 2 / 5
 	// copyReportTimeout is how long a DNS query waits for the copy that sent it to become known. A program may send a query
 	// before the copies manager has reported its start or adoption.
@@ -42,13 +43,13 @@ type copyDNS struct {
 	keeper        *Keeper
 	sources       dnsClientIndex
 	server        *resolver.CopyServer // nil: not listening
-	self          names.Peer           // this host's address block, on whose gateway address the server listens
+	self          names.Peer           // this host in the overlay network; the server listens on its gateway address
 	replaced      int                  // how often the nftables table had been replaced at the last heartbeat
 	lastHeartbeat time.Time
 }
 
-// serveCopyDNS runs the copies' DNS server and keeps it in step with the directory until ctx ends. After that, the kernel
-// sends the copies' queries to the host's name server.
+// serveCopyDNS runs the copies' DNS server until ctx ends, and updates its records whenever the services change. Once it has
+// stopped, the kernel sends the copies' queries to the host's name server.
 func (k *Keeper) serveCopyDNS(ctx context.Context) {
 	c := &copyDNS{keeper: k, sources: dnsClientIndex{copies: k.cfg.Copies}}
 	defer c.stop()
@@ -137,8 +138,8 @@ type dnsClient struct {
 	oneOff bool // only a one-off command runs in the network
 }
 
-// dialFrom connects from inside the network namespace of the copy with address from. So the name servers in an app's run.dns
-// work only if the copy itself may reach them.
+// dialFrom opens a connection from inside a copy's network namespace. The copy is identified by its IP address. This ensures
+// that an app's custom name servers (run.dns) work only if the copy itself may reach them.
 func (s *dnsClientIndex) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
 	apps, _ := s.byAddr()
 	err = netns.Inside(apps[from].net, func() (err error) {

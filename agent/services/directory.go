@@ -37,7 +37,7 @@ type Directory struct {
 	changed chan struct{}
 }
 
-// NewDirectory returns an empty Directory, which a Keeper fills.
+// NewDirectory returns an empty Directory. Pass it to New in the Config to have it kept up to date.
 func NewDirectory() *Directory {
 	return &Directory{latest: &snapshot{}, changed: make(chan struct{})}
 }
@@ -93,8 +93,8 @@ func (d *Directory) Up(app string) bool {
 	return s.table.Up(app, s.observer, s.current)
 }
 
-// Withdrawn returns how long a copy of this host had already been receiving no new connections when its assignment reached
-// the given generation. It returns 0 if that is unknown; see names.Credit.
+// Withdrawn returns how long a local copy was out of load balancing before its assignment changed to the given generation.
+// That time counts towards the copy's stop.delay. It returns 0 if the time is unknown.
 func (d *Directory) Withdrawn(id workload.CopyID, generation uint64) time.Duration {
 	s, _ := d.watch()
 	if c, _ := s.table.Copy(topology.CopyKey(id), s.observer.Name); s.current && s.err == nil && c.Credit.Generation == generation {

@@ -32,7 +32,7 @@ type firewallSyncer struct {
 	log          *slog.Logger
 	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 
-	noteCount int // the number of host notes that are currently set
+	noteCount int // number of firewall warnings currently shown for this host
 }
 
 func newFirewallSyncer(host firewall.Host, notes *mesh.Notes, log *slog.Logger) *firewallSyncer {
@@ -56,7 +56,8 @@ func (f *firewallSyncer) run(ctx context.Context, d *Directory) {
 			network = nil
 		}
 
-		// A starting agent cannot be sure that the copies' network is gone until the leader has sent the names table.
+		// Right after the agent starts, a nil network may only mean that its service table is stale. Wait for the leader's
+		// table before removing firewall rules.
 		known := network != nil || s.current || s.mode != api.ServicesKernel
 		if known && (due || !network.Equal(synced)) {
 			if synced, due, retry = network, false, nil; network != nil {
@@ -77,7 +78,9 @@ func (f *firewallSyncer) run(ctx context.Context, d *Directory) {
 		if synced != nil {
 			rules = f.rulesChanged
 		}
-		select { // the directory changes at least every repairInterval, so legacy iptables gets polled
+		// Legacy iptables sends no change notifications, so its rules are polled on each service update. An update comes at
+		// least every repairInterval.
+		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
@@ -90,8 +93,8 @@ func (f *firewallSyncer) run(ctx context.Context, d *Directory) {
 	}
 }
 
-// syncOnce adds or removes the agent's firewall rules, updates the host's notes, and reports whether it succeeded. Only a
-// repeated failure gets a note, because a firewall that is just loading may refuse a change.
+// syncOnce adds or removes the agent's firewall rules, and reports whether it succeeded. Problems become host warnings. A
+// first failure raises no warning, because a firewall may refuse changes while it loads.
 func (f *firewallSyncer) syncOnce(ctx context.Context, network *names.Network, self string, failedBefore bool) bool {
 	var result firewall.Result
 	var err error
@@ -117,7 +120,7 @@ func (f *firewallSyncer) syncOnce(ctx context.Context, network *names.Network, s
 		notes = append(notes, a.Firewall+" blocks own networks; run on this host: "+strings.Join(a.Commands, " && "))
 	}
 
-	// Also clear the surplus notes of the previous sync.
+	// If the previous sync raised more warnings than this one, clear the extra ones.
 	for i := range max(len(notes), f.noteCount) {
 		text := ""
 		if i < len(notes) {

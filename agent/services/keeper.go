@@ -35,15 +35,15 @@ const (
 // Values of the agent setting "services", in addition to the modes in package api.
 const (
 	ModeAuto = "auto"
-	// ModeSimulated is for simulated hosts. They follow the names table, but change nothing on the machine.
+	// ModeSimulated is for simulated hosts. They track service addresses in memory, but change nothing on the machine.
 	ModeSimulated = "simulated"
 )
 
-// Host describes the parts of the host that a Keeper changes.
+// Host holds the host-specific settings for service addresses, DNS and the firewall.
 type Host struct {
 	Dir       string // the agent's data directory
 	Mode      string // ModeAuto, ModeSimulated, or a mode of package api
-	Loopback  bool   // the agent is bound to loopback, as when one machine runs several
+	Loopback  bool   // the agent is bound to loopback, as when several agents share a machine
 	DNS       bool   // whether service addresses get names
 	HostsFile string
 	Firewall  firewall.Host
@@ -81,8 +81,8 @@ type Keeper struct {
 	paths         *pathMonitor
 }
 
-// New returns a Keeper, and claims the nftables table of this network namespace if the mode and privileges allow it. It
-// changes nothing, and starts no goroutine. The caller must call Run or Close.
+// New returns a Keeper. If the mode and privileges allow nftables, it takes the lock that keeps other agents from using
+// ganglion's table. It writes no rules yet and starts no goroutine. The caller must call Run or Close.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1)}
 	k.own = &localCopyInspector{self: cfg.Mesh.Self, replica: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
@@ -171,14 +171,15 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// step computes this host's view of all services, writes it to the kernel or the forwarder, and publishes it in the
-// directory.
+// step recomputes the backends of all services as seen from this host. It programs them into the kernel or the userspace
+// forwarder, and then publishes the new state to the rest of the agent.
 func (k *Keeper) step() *snapshot {
 	before, _ := k.cfg.Directory.watch()
 	s := &snapshot{}
 	s.table, s.current = k.cfg.Replica.read()
 	if !s.current && len(s.table.Apps) == 0 {
-		return before // keep the kernel's working rules, because the saved names table may just be lost
+		// The table may be empty only because its file was lost. Keep the existing kernel rules until the leader answers.
+		return before
 	}
 
 	// Correct the leader's table by what this host observes itself.

@@ -31,8 +31,8 @@ const (
 	linkKeyFile = "link.key"
 )
 
-// meshLink maintains this host's part of the overlay network for copies with their own network. Only the Keeper's goroutine
-// may use it, except for report.
+// meshLink maintains this host's end of the overlay network, which connects copies across hosts over WireGuard or VXLAN.
+// Only its report method is safe for concurrent use. The other methods run in Keeper.Run.
 type meshLink struct {
 	cfg         Config
 	installed   bool
@@ -51,8 +51,8 @@ func newMeshLink(cfg Config) *meshLink {
 	return l
 }
 
-// idleStatus returns the overlay link's status while no app has its own network. If setting up the link is certain to fail,
-// the status already says why, so that the first Compose project gets the same warning as later ones.
+// idleStatus returns the status to report while no app needs the overlay network. If setup is certain to fail on this host,
+// the status already gives the reason. Users are then warned even when they deploy the first app that needs the overlay.
 func (l *meshLink) idleStatus() api.LinkReport {
 	status, last := api.LinkReport{Idle: true}, l.status.Load()
 	if (last == nil || last.Why != "") && l.cfg.Host.Mode != ModeSimulated && netns.SysctlsReadOnly() {
@@ -61,7 +61,7 @@ func (l *meshLink) idleStatus() api.LinkReport {
 	return status
 }
 
-// report returns the link's status. It is empty unless mode says that the kernel provides the service addresses.
+// report returns the status of the overlay link. It is empty unless this host uses nftables for service addresses.
 func (l *meshLink) report(mode string) api.LinkReport {
 	if mode != api.ServicesKernel {
 		return api.LinkReport{}
@@ -99,15 +99,16 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	}
 
 	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !realHost}
-	// Ask rarely: each query to a kernel without WireGuard starts modprobe.
+	// Check for WireGuard support only when needed. On a kernel without it, every check runs modprobe.
 	if !status.WireGuard && (n.Link == topology.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
 		status.WireGuard = link.HasWireGuard()
 	}
 
 	note, err := "", checkCanJoinNetwork(*c)
 	if err == nil && realHost {
-		// If a host network overlaps a range that is already in use, only report a note, so that running copies keep their
-		// addresses. The overlap stays an error if the range contains the host's own address.
+		// One of the host's networks may overlap the address range of the copies. If copies already use the range, only
+		// warn, so that they keep their addresses. The overlap is still an error if the range contains the host's own
+		// address.
 		if err = link.CheckFree(n); err != nil && l.isRangeInUse(n.Range) && !n.Range.Contains(c.Local) {
 			note, err = lateOverlapNote+err.Error(), nil
 		}
@@ -143,7 +144,8 @@ func checkCanJoinNetwork(c link.Config) error {
 		return errors.New("it advertises an IPv6 address, and the network of copies needs IPv4")
 	}
 	if _, ok := n.Peer(c.Host); !ok {
-		if len(n.Hosts) < n.Settings().Blocks() { // blocks are free, so this host has just joined or is leaving
+		// The range is not exhausted. The host lacks an address block only because it has just joined or is leaving.
+		if len(n.Hosts) < n.Settings().Blocks() {
 			return errors.New("the mesh has given it no block of addresses")
 		}
 		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().Blocks())
@@ -178,8 +180,8 @@ func (l *meshLink) uninstall() {
 	}
 }
 
-// loadKey reads the private key if the mesh may use WireGuard. It makes a new one if the file is
-// missing, damaged or of another generation.
+// loadKey loads this host's private WireGuard key, if the mesh may use WireGuard. It generates a new key if the file is
+// missing or damaged, or if the mesh has rotated its keys since.
 func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
 	if !wireGuard || c.Network.Link == topology.LinkVXLAN || l.generation == c.Network.Generation && c.Key != (link.Key{}) {
 		return nil

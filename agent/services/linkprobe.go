@@ -23,9 +23,9 @@ import (
 // probeArrivalTimeout is how long the datagrams of a link probe may take to arrive.
 const probeArrivalTimeout = time.Second
 
-// linkProbe diagnoses the overlay link between hosts: it asks another host to send datagrams to this one, and reports why
-// they do not arrive. It probes once after a change of the link, of either host or of this host's firewall, and repeats only
-// while the probe fails.
+// linkProbe tests the overlay link. It asks another host to send test datagrams to this host, and raises a warning if they
+// do not arrive. A test runs whenever the overlay configuration or the local firewall changes. It is repeated only while it
+// fails.
 type linkProbe struct {
 	checker      *portChecker
 	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
@@ -56,7 +56,7 @@ func (p *linkProbe) run(ctx context.Context) {
 		}
 
 		if due {
-			if len(peers) > 0 && !sleep.For(ctx, checkGap) { // give the other host time to apply the same change
+			if len(peers) > 0 && !sleep.For(ctx, checkGap) { // give the other host time to apply new overlay settings too
 				return
 			}
 			note, err := p.probe(ctx, s, peers, faults > 0)
@@ -104,8 +104,8 @@ func pickProbeSenders(s *snapshot) (peers []string) {
 	return peers
 }
 
-// probe asks peers in turn until one sends test datagrams to this host, and returns a note that describes the fault, if any.
-// If ladder is set, the peer sends datagrams of several sizes, to find the largest that arrives.
+// probe asks peers in turn until one sends test datagrams to this host. It returns a warning that describes the fault, if
+// any. If varySizes is set, the peer sends datagrams of several sizes, to find the largest that arrives.
 func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladder bool) (note string, err error) {
 	if len(peers) == 0 {
 		return "", nil
@@ -153,11 +153,12 @@ type probeOutcome struct {
 	arrived    link.Arrived
 }
 
-// faultNote describes the link's fault and its remedy, or returns "" if the link works. firewall returns the command that opens
-// this host's firewall.
+// faultNote describes the link's fault and how to fix it, or returns "" if the link works. The callback supplies
+// instructions for opening this host's firewall.
 func (o probeOutcome) faultNote(firewall func() string) string {
 	const effect = "copies with their own network on other hosts cannot reach those here"
-	// WireGuard traffic can pass a closed port while the firewall still tracks this host's outgoing packets.
+	// With WireGuard, report a closed port even if tunnel traffic arrives. That traffic may pass only because a stateful
+	// firewall treats it as a reply to this host's packets.
 	closed := !o.arrived.Port && (o.arrived.Largest == 0 || o.link == topology.LinkWireGuard)
 	switch {
 	case closed && o.behindNAT && o.sent.Caller != o.advertised:
@@ -180,7 +181,8 @@ func (o probeOutcome) faultNote(firewall func() string) string {
 		o.sent.MTU, o.peer, works)
 }
 
-// TryLink sends the datagrams of a probe to the host that asks for them.
+// TryLink sends test datagrams to the named host, which has requested them to test its overlay link. It returns the link's
+// MTU.
 func (k *Keeper) TryLink(host string, req api.TryLinkRequest) (mtu int, err error) {
 	s, _ := k.cfg.Directory.watch()
 	n := s.view.Network

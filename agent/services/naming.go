@@ -20,7 +20,7 @@ type namePublisher struct {
 	host         Host
 	zone         string
 	notes        *mesh.Notes
-	mayHaveNames bool // this agent or an earlier one may have left names on the host
+	mayHaveNames bool // entries may exist in /etc/hosts or systemd-resolved, even from an earlier run
 
 	hosts    resolver.HostsFile
 	server   *resolver.Server // nil: not listening
@@ -33,14 +33,14 @@ func newNamePublisher(host Host, zone string, notes *mesh.Notes) *namePublisher 
 	return &namePublisher{host: host, zone: zone, notes: notes, mayHaveNames: isInstalled(host.Dir), hosts: resolver.HostsFile{Path: host.HostsFile}}
 }
 
-// run updates the names whenever the directory or the hosts file changes, until ctx ends. The entries in /etc/hosts stay
-// afterwards.
+// run republishes the names whenever the services or the hosts file change, until ctx ends. It leaves the entries in
+// /etc/hosts when it stops.
 func (n *namePublisher) run(ctx context.Context, d *Directory) {
 	defer n.stopServer()
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	rewritten := make(chan struct{}, 1)
-	watchHosts := sync.OnceFunc(func() { // if the watch fails, the Keeper's next step repairs the file
+	watchHosts := sync.OnceFunc(func() { // if the watch fails, the periodic update still repairs the file
 		watching.Go(func() { _ = resolver.WatchFile(ctx, n.host.HostsFile, func() { wakeup.Send(rewritten) }) })
 	})
 

@@ -71,7 +71,7 @@ func (o *localCopyInspector) readyCopies(running []copies.CopyReport, index uint
 	defer o.mu.Unlock()
 	before, sockets := o.inspections, listenerCache{}
 	o.inspections = map[topology.CopyKey]portInspection{}
-	addrInUse := map[netip.Addr]bool{} // apps may share an address, and one may serve on it while its owner is down
+	addrInUse := map[netip.Addr]bool{} // Copies of several apps can share one IP address. It is in use as long as any of them runs.
 	for _, c := range running {
 		if c.Addr.IsValid() && c.Pid > 0 {
 			addrInUse[c.Addr] = true
@@ -92,8 +92,8 @@ func (o *localCopyInspector) readyCopies(running []copies.CopyReport, index uint
 	return out
 }
 
-// portsWithAliases returns a copy's port numbers by name. It adds each port with a select check that is an alias of another
-// port (intent.Port.Of).
+// portsWithAliases returns a copy's port numbers by name, including aliases. An alias is a second name for a port that leads
+// only to copies with a certain role, such as a database's primary (see intent.Port.Of).
 func portsWithAliases(c copies.CopyReport) map[string]int {
 	for _, name := range c.Selects {
 		if number, ok := c.Ports[c.Declared[name].Of]; ok {
@@ -104,7 +104,8 @@ func portsWithAliases(c copies.CopyReport) map[string]int {
 	return c.Ports
 }
 
-// offeredPorts returns the ports of a copy, without those whose select check the copy does not pass.
+// offeredPorts returns the ports on which a copy should get traffic. A port reserved for a role, such as a database's
+// primary, is left out unless the copy passes the check for that role.
 func offeredPorts(c copies.CopyReport) map[string]int {
 	for _, name := range c.Selects {
 		if !slices.Contains(c.Selected.Ports(), name) {
@@ -186,8 +187,8 @@ func (o *localCopyInspector) isListening(key topology.CopyKey, port string) bool
 // listenerCache caches the results of kernel.Listeners. The key is true for TCP and false for UDP.
 type listenerCache map[bool]map[int][]netip.Addr
 
-// byPort returns the addresses that listen, by port. If the kernel cannot list its sockets, no port
-// is known to listen, and all count as reachable.
+// byPort returns the listening addresses for each port. The result is empty if the kernel cannot list its sockets. No port
+// is then flagged as loopback-only, so all still get traffic.
 func (l listenerCache) byPort(tcp bool) map[int][]netip.Addr {
 	if _, ok := l[tcp]; !ok {
 		l[tcp], _ = kernel.Listeners(tcp)

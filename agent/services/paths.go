@@ -26,8 +26,8 @@ const (
 	// kernel.UnansweredFor.
 	unansweredPollInterval = 2 * time.Second
 
-	// A probe lasts probeSteps steps of probeStep, and starts a connection in each of the first probeDials steps. The kernel
-	// retransmits each SYN once, so with 50 % packet loss only one probe in 65,000 fails.
+	// Timing of a connectivity probe. It waits up to 16 intervals for an answer, and dials anew in each of the first 8. So
+	// many attempts make it very unlikely that packet loss alone fails a probe, even at 50 %.
 	probeStep  = 125 * time.Millisecond
 	probeSteps = 16
 	probeDials = 8
@@ -42,10 +42,10 @@ type pathMonitor struct {
 	pool      *gossip.Pool
 	dialer    mesh.Dialer
 	directory *Directory
-	inKernel  bool   // the agent uses nftables, so it can read unanswered connections from the kernel
+	inKernel  bool   // nftables is in use, and records connection attempts that get no reply
 	changed   func() // called when the reported state of a path has changed
 	log       *slog.Logger
-	wake      chan struct{} // cap 1: makes run look for probes that are due
+	wake      chan struct{} // cap 1: wakes the probing loop
 
 	mu      sync.Mutex
 	paths   reach.Paths
@@ -89,7 +89,8 @@ func (w *pathMonitor) run(ctx context.Context) {
 	}
 }
 
-// suspectPathsTo marks as suspect the paths to those unanswered addresses that belong to copies on other hosts.
+// suspectPathsTo takes the addresses at which connection attempts got no reply. For each one that belongs to a remote copy,
+// it marks the network path for probing.
 func (w *pathMonitor) suspectPathsTo(s *snapshot, unanswered []netip.AddrPort) {
 	if len(unanswered) == 0 {
 		return
@@ -139,7 +140,8 @@ func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort)
 	case !p.Link:
 		addr, _ = netip.ParseAddrPort(m.Tags[mesh.TagMesh])
 	case s.view.Network != nil:
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // the nftables table of an earlier release does not answer probes
+		// Check the peer's feature level, because older releases do not answer probes on the overlay network.
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
 		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= topology.RepairLevel {
 			addr = netip.AddrPortFrom(peer.Gateway(), kernel.ProbePort)
 		}
@@ -150,7 +152,8 @@ func probeAddr(s *snapshot, m gossip.Member, p reach.Path) (addr netip.AddrPort)
 func (w *pathMonitor) probe(ctx context.Context, s *snapshot, p reach.Path) {
 	m, _ := gossip.Find(w.pool.Members(), p.Host)
 	addrs := []netip.AddrPort{probeAddr(s, m, p)}
-	if p == (reach.Path{Host: p.Host}) && s.ports != nil { // a firewall may close only the mesh port
+	// When probing a whole host, also try one of its copies' ports. A firewall may block only the agent's port.
+	if p == (reach.Path{Host: p.Host}) && s.ports != nil {
 		for addr, to := range s.ports() {
 			if to.Whole() == p {
 				addrs = append(addrs, addr)
@@ -169,8 +172,8 @@ func (w *pathMonitor) probe(ctx context.Context, s *snapshot, p reach.Path) {
 	wakeup.Send(w.wake)
 }
 
-// anyAddrAnswers connects to addrs in turn, and reports whether one of them accepts or refuses a connection. It counts steps
-// instead of elapsed time, so that a lack of CPU time does not fail the probe.
+// anyAddrAnswers dials the addresses in turn, and reports whether one accepts or refuses a connection. It times out after a
+// number of short sleeps, not at a deadline, so that CPU starvation does not fail the probe.
 func anyAddrAnswers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var dials sync.WaitGroup
@@ -225,7 +228,7 @@ func (k *Keeper) DoubtHost(host string) {
 	wakeup.Send(k.paths.wake)
 }
 
-// Probe schedules probes of the paths that the leader asks about. It never blocks.
+// Probe schedules connectivity tests from this host to other hosts, at the leader's request. It never blocks.
 func (k *Keeper) Probe(paths []reach.Path) {
 	k.paths.mu.Lock()
 	defer k.paths.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Place returns the address block and network device group for this host's copies of an app that has its own network. While
-// the kernel lacks the rules for the app or its references, the result waits explains what the copies are waiting for.
+// Place returns the address block and device group with which to set up the network namespace of an app's copy. If the
+// host's network is not yet ready for the app or for the apps that it references, Place returns the reason instead.
 func (d *Directory) Place(app string, refers ...intent.Reference) (at netns.Place, waits string) {
 	s, _ := d.watch()
 	entry := s.table.Apps[app]

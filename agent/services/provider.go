@@ -27,7 +27,8 @@ import (
 // test mesh on the same machine cannot remove them.
 const installedFile = "services.installed"
 
-// lateOverlapNote begins the warning that a new network on the host overlaps an address range that apps already use.
+// lateOverlapNote is the prefix of a host warning. It is shown when the host gains a network whose addresses apps already
+// use.
 const lateOverlapNote = "apps hide a network from this host, and may lose their addresses at its next boot: "
 
 func isInstalled(dir string) bool {
@@ -38,13 +39,13 @@ func isInstalled(dir string) bool {
 // provision is the outcome of writing a view of the services to the kernel or the forwarder.
 type provision struct {
 	mode      string // api.ServicesKernel, api.ServicesForward or api.ServicesOff
-	why       string // why the kernel is not used
+	why       string // why service addresses are not served by nftables
 	forwarded map[intent.Reference]netip.AddrPort
 	replaced  int   // counts the replacements of the whole nftables table
 	err       error // why the service addresses could not be fully updated
 
 	unpublished []api.Note // the published ports that this host cannot provide
-	unrouted    error      // why the host does not forward for copies with their own network
+	unrouted    error      // why IP forwarding could not be configured for the copies' network
 	overlap     error      // a network of the host has appeared within the service range
 }
 
@@ -54,13 +55,13 @@ type provider struct {
 	host Host
 	log  *slog.Logger
 
-	balancer     *kernel.Balancer // nil: the kernel is not used
-	why          string           // why the kernel is not used
+	balancer     *kernel.Balancer // nil if nftables is disabled or unavailable
+	why          string           // why nftables is disabled or unavailable
 	installed    bool             // the kernel may have a table of this agent or an earlier one
 	checkedRange netip.Prefix     // the last range that was checked for overlaps
 	checkedAt    time.Time
 	overlap      error  // set if a network of the host has appeared within the service range
-	refusal      string // why the checked range is not set up in the kernel
+	refusal      string // why nftables cannot serve the service address range, such as an overlap
 	replaced     int
 	reserved     portReservations
 	unrouted     error
@@ -69,7 +70,7 @@ type provider struct {
 
 	forwarder *forward.Client
 	inherited bool                      // a forwarder process that an earlier agent started may still be running
-	refs      map[intent.Reference]bool // references whose addresses this host's copies may still use
+	refs      map[intent.Reference]bool // the services that local copies use through ${app.NAME.PORT}
 }
 
 func newProvider(host Host, wake func(), log *slog.Logger) *provider {
@@ -101,7 +102,8 @@ func (p *provider) close() {
 	p.forwarder.Close()
 }
 
-// emptyProvision returns a provision that has the current mode and the reason for it, but no addresses.
+// emptyProvision returns a status that says only how service traffic is balanced: by nftables, by the userspace forwarder,
+// or not at all. If it is not by nftables, the status includes the reason.
 func (p *provider) emptyProvision() provision {
 	out := provision{mode: api.ServicesKernel, why: p.why + p.refusal, replaced: p.replaced}
 	if p.host.Mode == api.ServicesOff {
@@ -244,8 +246,8 @@ func removeTable(dir string, b *kernel.Balancer) error {
 	return removeFile(dir, installedFile)
 }
 
-// writeToForwarder gives the forwarder a route for each reference of this host's copies, and returns the
-// addresses of these routes.
+// writeToForwarder makes the userspace forwarder proxy each service port that local copies use through ${app.NAME.PORT}. It
+// returns the address at which the forwarder listens for each.
 func (p *provider) writeToForwarder(view names.View, assigned topology.HostAssignments, running []copies.CopyReport) (map[intent.Reference]netip.AddrPort, error) {
 	p.collectReferences(assigned, running)
 	var routes []forward.Route
@@ -273,8 +275,8 @@ func (p *provider) writeToForwarder(view names.View, assigned topology.HostAssig
 	return addrs, nil
 }
 
-// collectReferences updates p.refs from the assignments. It keeps earlier references while a copy of an earlier version
-// still runs.
+// collectReferences records which services the local copies use through ${app.NAME.PORT}. It forgets none while a copy of an
+// older version still runs, because that copy may need them.
 func (p *provider) collectReferences(assigned topology.HostAssignments, running []copies.CopyReport) {
 	versions := map[topology.CopyKey]string{}
 	for _, a := range assigned.Assignments {
@@ -290,8 +292,8 @@ func (p *provider) collectReferences(assigned topology.HostAssignments, running 
 	}
 }
 
-// Remove removes all that a Keeper has left on the host: the nftables table, the routes, the
-// names, the rules in other firewalls and the forwarder. No Keeper may run.
+// Remove undoes this package's changes to the host. It deletes the nftables table, routes, DNS entries and firewall rules,
+// and stops the forwarder. It must not be called while Keeper.Run is active.
 func Remove(host Host) error {
 	if host.Mode == ModeSimulated {
 		return nil

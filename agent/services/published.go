@@ -23,8 +23,8 @@ type hostPort struct {
 	kind int // SOCK_STREAM or SOCK_DGRAM
 }
 
-// reserve binds the published ports of a view, and releases all others. It removes the ports that it cannot bind from the
-// view, and returns a note about the first such port of each app.
+// reserve binds the host ports that the services publish, and releases all others. If a port cannot be bound, reserve edits
+// the view so that the port is not published. It returns a warning for the first such port of each app.
 func (h portReservations) reserve(view names.View) (notes []api.Note) {
 	wanted := map[hostPort]bool{}
 	for _, s := range view.Services {
@@ -59,7 +59,9 @@ func (h portReservations) reserve(view names.View) (notes []api.Note) {
 			}
 			if err != nil && !noted {
 				note := api.Note{Kind: health.HostPort, Text: fmt.Sprintf("port %s of app %s is not published at %s here: %v", p.Name, s.App, at, err)}
-				if noted = !s.Ports[i].Publish.IsValid(); noted { // name the app only if the port is not published at all; a partly busy range works
+				// Attribute the warning to the app only if publishing failed entirely. A port range still works if other
+				// programs use a few of its ports.
+				if noted = !s.Ports[i].Publish.IsValid(); noted {
 					note.App = s.App
 				}
 				notes = append(notes, note)

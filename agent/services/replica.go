@@ -100,7 +100,8 @@ func (r *Replica) followLeader(ctx context.Context, fetch Fetch, m mesh.Membersh
 	}
 }
 
-// apply applies an update. It reports whether the table must be saved, which is so if it had or now has any app.
+// apply applies an update from the leader, and reports whether the table must be saved. Saving is skipped only if the table
+// is empty both before and after.
 func (r *Replica) apply(u names.Update) bool {
 	defer wakeup.Send(r.changed)
 	r.mu.Lock()

@@ -23,9 +23,9 @@ import (
 // connections to that host's copies are ended.
 const deadHostTimeout = 400 * time.Millisecond
 
-// After the nftables table was replaced, kernel.Prompt is called promptCount times, promptPause apart, to make broken
-// connections fail instead of hang. One call is not enough: its packets may be lost, and a socket answers only one per 500
-// ms.
+// Connections may break while the nftables table is missing. Once it is back, their clients are sent packets that make them
+// notice, so that they fail instead of hanging. This is repeated, because packets may be lost and the kernel rate-limits its
+// replies to them.
 const (
 	promptCount = 3
 	promptPause = time.Second
@@ -43,7 +43,7 @@ type flowSweeper struct {
 
 func (w *flowSweeper) run(ctx context.Context, d *Directory) {
 	var nextPrompt <-chan time.Time
-	promptsLeft := 0 // calls of kernel.Prompt that are still due
+	promptsLeft := 0 // remaining attempts to make broken connections fail
 	for last := (&snapshot{}); ; {
 		s, changed := d.watch()
 		if s.mode == api.ServicesKernel && len(s.view.Services) > 0 && s.err == nil {
@@ -73,8 +73,8 @@ func (w *flowSweeper) run(ctx context.Context, d *Directory) {
 	}
 }
 
-// needsSweep reports whether the change from one snapshot to the next may leave flows hanging. TCP connections to a copy
-// that stops on a live host end by themselves, but a copy that is merely deselected keeps running.
+// needsSweep reports whether a change of the services may have left stale conntrack entries. Stopping a copy on a live host
+// closes its TCP connections anyway. But a copy that only loses a role, such as primary, keeps them open.
 func needsSweep(before, now *snapshot) bool {
 	if before.replaced != now.replaced || before.observer.Down == nil {
 		return true // flows that began while the nftables table was missing have no NAT
@@ -85,7 +85,8 @@ func needsSweep(before, now *snapshot) bool {
 			return true
 		}
 	}
-	for p, state := range now.observer.Paths { // a pending connect to an unreachable copy should go to another one
+	// If a host became unreachable, pending connection attempts must be redirected to other backends.
+	for p, state := range now.observer.Paths {
 		if state == reach.PathSilent && before.observer.Paths[p] != state {
 			return true
 		}
@@ -97,7 +98,7 @@ func needsSweep(before, now *snapshot) bool {
 			continue
 		}
 		if slices.ContainsFunc(old.Others, func(b names.Backend) bool { return !slices.Contains(service.Others, b) }) {
-			return true // a backend for undeclared ports is gone, and any of them may have UDP flows
+			return true // a removed backend may still have UDP flows on undeclared ports
 		}
 		if slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Selected }) {
 			return true
@@ -125,8 +126,8 @@ func needsSweep(before, now *snapshot) bool {
 	})
 }
 
-// sweep ends the stale flows that can be rebalanced, and records in w.spared the failed hosts that still have open
-// connections.
+// sweep deletes stale conntrack entries, so that their traffic goes to current backends. It leaves established connections
+// to failed hosts alone, and remembers those hosts for endFlowsToDeadHosts.
 func (w *flowSweeper) sweep(ctx context.Context, view names.View) {
 	left, err := kernel.EndFlows(view, nil)
 	if err != nil && ctx.Err() == nil {
@@ -137,8 +138,9 @@ func (w *flowSweeper) sweep(ctx context.Context, view names.View) {
 	})
 }
 
-// endFlowsToDeadHosts ends the open connections to those failed hosts in w.spared whose kernels have stopped answering.
-// Copies outlive their agent, so a failure in gossip alone does not prove a connection dead.
+// endFlowsToDeadHosts cuts the established connections to hosts that are really down. A host that gossip reports as failed
+// may have lost only its agent, while its copies still serve. So each host is dialed first, and counts as down only if it
+// does not respond at all.
 func (w *flowSweeper) endFlowsToDeadHosts(ctx context.Context, view names.View) {
 	if len(w.spared) == 0 {
 		return

@@ -34,9 +34,8 @@ const (
 
 // portChecker asks another host to connect to the TCP ports of this host's copies, to detect a firewall.
 //
-// A port that has answered is not checked again, because some programs log or count each connection that sends nothing. An
-// unused spare port is checked instead. If the spare port's outcome changes, the firewall has changed, and all ports are
-// checked again.
+// An open port is normally checked only once, because some programs log every empty connection. To notice later firewall
+// changes, an unused port is probed periodically. If the result for that port changes, all ports are checked again.
 type portChecker struct {
 	mesh         mesh.Membership
 	own          *localCopyInspector
@@ -67,7 +66,7 @@ func (t *portChecker) run(ctx context.Context) {
 		}
 
 		t.notes.Set(health.HostNetwork, "firewall", t.blockedPortsNote(blocked))
-		select { // no timer is needed: the directory changes at least every repairInterval
+		select { // no timer is needed: a service update arrives at least every repairInterval
 		case <-ctx.Done():
 		case <-changed:
 		case <-t.rulesChanged:
@@ -76,7 +75,7 @@ func (t *portChecker) run(ctx context.Context) {
 	}
 }
 
-// listeningPorts returns the TCP ports of this host's backends that listen at the host's address.
+// listeningPorts returns the TCP service ports on which local copies accept connections at the host's address.
 func (t *portChecker) listeningPorts(s *snapshot) (ports []int) {
 	for key, l := range s.observer.Ready {
 		service, _ := s.view.Service(key.App)
@@ -103,7 +102,8 @@ func (t *portChecker) untriedAndBlocked(ports []int) (untried, blocked []int) {
 	return untried, blocked
 }
 
-// checkPorts checks the spare port and as many of ports as fit in one request, and records the outcomes.
+// checkPorts has another host connect to the given ports, up to the limit of one request, and records the results. It also
+// tests one unused port, to notice firewall changes.
 func (t *portChecker) checkPorts(ctx context.Context, ports []int) error {
 	found, err := t.probeFromOtherHost(ctx, append([]int{t.sparePort}, ports...))
 	if err != nil {
@@ -118,8 +118,8 @@ func (t *portChecker) checkPorts(ctx context.Context, ports []int) error {
 	return nil
 }
 
-// probeFromOtherHost asks the next live host in the order of names to connect to the first api.MaxTried ports, and returns the
-// outcomes by port.
+// probeFromOtherHost asks another host to connect to the given ports here, and returns the result for each. It picks the
+// live host that follows this one alphabetically. At most api.MaxTried ports are tested.
 func (t *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
 	ports = ports[:min(len(ports), api.MaxTried)]
 	peers := slices.DeleteFunc(slices.Clone(t.mesh.Pool.Members()), func(m gossip.Member) bool {
@@ -146,7 +146,7 @@ func (t *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[
 	return nil, err
 }
 
-// blockedPortsNote describes the blocked ports for the host's notes.
+// blockedPortsNote returns a warning that a firewall blocks the given ports, or "" if there are none.
 func (t *portChecker) blockedPortsNote(blocked []int) string {
 	if len(blocked) == 0 {
 		return ""
@@ -161,8 +161,8 @@ func (t *portChecker) blockedPortsNote(blocked []int) string {
 	return fmt.Sprintf("a firewall keeps host %s from %s; %s", from, which, t.firewallRemedy(from))
 }
 
-// firewallRemedy returns advice with the command that opens this host's firewall. The command admits this host's subnet if
-// that is private and contains all hosts, and otherwise only the host named from.
+// firewallRemedy returns advice with a command that opens this host's firewall. If all hosts share one private subnet, the
+// command admits that subnet. Otherwise it admits only the blocked host.
 func (t *portChecker) firewallRemedy(from string) string {
 	s, _ := t.directory.watch()
 	self := ownAddr(t.mesh.Self)

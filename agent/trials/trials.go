@@ -1,8 +1,8 @@
-// Package trials counts the requests that this host's ingress passes to versions that are on trial in a rollout. The leader
-// compares the counts of all hosts with update.max_error_rate.
+// Package trials measures the error rate of new app versions during a rollout, as canary analysis does. It counts the
+// requests that this host's ingress passes to them. The leader compares the counts of all hosts with update.max_error_rate.
 //
-// The ingress's counters also include earlier rollouts of the same version. To exclude those, counting starts from zero when
-// the names table first lists a trial, and again when the agent restarts.
+// The ingress's counters may include earlier rollouts of the same version. So counting starts from zero when this host
+// learns of a rollout, and again when the agent restarts.
 package trials
 
 import (
@@ -16,10 +16,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// Counter counts the requests and errors of the versions on trial. It reads the ingress only while the names table has a
-// trial. All exported fields are required. It is safe for concurrent use.
+// Counter counts the HTTP requests and errors of app versions that are being rolled out. It polls the ingress only while a
+// rollout needs these counts. All exported fields are required. It is safe for concurrent use.
 type Counter struct {
-	// Apps returns the apps of the names table, or nil on a host without an ingress.
+	// Apps returns the service discovery entries of all apps, which say what versions to measure. It returns nil on a host
+	// without an ingress.
 	Apps func() map[string]names.App
 	// Changed returns a channel that is closed when the result of Apps may have changed.
 	Changed func() <-chan struct{}
@@ -28,16 +29,16 @@ type Counter struct {
 	Counted func()               // called when the result of Reports has changed
 
 	mu          sync.Mutex
-	trials      map[string]*trialCounts // counts of the version on trial, by app name
+	trials      map[string]*trialCounts // counts for the version being rolled out, by app name
 	lastReading []api.Traffic
 }
 
-// trialCounts holds the requests and errors of one trial between its first and its last reading.
+// trialCounts holds the requests and errors counted so far for the new version in one rollout.
 type trialCounts struct {
 	names.Trial
 	requests, errors uint64
 	first            time.Time // time of the first reading of the ingress's counters; zero before it
-	last             time.Time // time of the last reading; before the first, when the trial was first seen
+	last             time.Time // time of the last reading; until then, when the rollout was first seen
 }
 
 // Run counts until ctx ends.
@@ -68,7 +69,8 @@ func (c *Counter) Run(ctx context.Context) error {
 	}
 }
 
-// syncTrials makes the tracked trials match those of apps. It reports whether one of them is new, and whether there is any.
+// syncTrials starts counting for new rollouts and forgets finished ones. It reports whether a rollout was added, and whether
+// any is being measured.
 func (c *Counter) syncTrials(apps map[string]names.App, now time.Time) (hasNew, hasTrials bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,7 +107,7 @@ func (c *Counter) addReading(reading []api.Traffic, at time.Time) {
 	}
 }
 
-// Reports returns the request and error counts of each version on trial, sorted by app.
+// Reports returns the request and error counts of each version being rolled out, sorted by app.
 func (c *Counter) Reports() (list []api.TrialReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,10 +14,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// The limits by which the guard decides whether an agent has come up.
+// Limits for deciding whether the agent is healthy after an upgrade or a rollback.
 const (
 	startupTimeout = 90 * time.Second // the time that the agent has to become healthy
-	healthyFor     = 10 * time.Second // one process of the agent must answer and reach the mesh for this long
+	healthyFor     = 10 * time.Second // how long the agent must stay healthy without a restart
 	maxStarts      = 3                // this many starts mean that the agent keeps crashing
 	askTimeout     = 5 * time.Second
 	askEvery       = 500 * time.Millisecond
@@ -88,13 +88,13 @@ func (g *guard) installNew(ctx context.Context) error {
 	return g.enterPhase(Done, "")
 }
 
-// rollBack returns to the earlier release. If the earlier agent cannot start any more, the new one has raised a file
-// format or the log's feature level. Then only the new release can run here, and rollBack installs it again.
+// rollBack reinstalls the earlier release. The new agent may already have migrated stored data to a format that the earlier
+// one cannot read. So if the new agent did start and the earlier one now cannot, rollBack installs the new release again.
 func (g *guard) rollBack(ctx context.Context) error {
 	before := g.lastStart(ctx).invocation
 	recorded, err := g.restoreEarlierRelease(ctx, g.Format)
 	if err != nil {
-		return fmt.Errorf("restore the earlier release: %w", err) // systemd runs the guard again
+		return fmt.Errorf("restore the earlier release: %w", err) // systemd restarts this process, which then retries
 	}
 
 	now := "the earlier agent runs again"
@@ -137,12 +137,13 @@ func (g *guard) lastStart(ctx context.Context) agentStart {
 
 var errCrashes = errors.New("keeps ending")
 
-// awaitHealthyAgent waits until an agent with another systemd invocation id than before has been healthy for healthyFor.
-// It reports whether such an agent has answered at all. The error's text completes the sentence "the agent …".
+// awaitHealthyAgent waits until the agent has restarted and has stayed healthy for a while. A restart shows as a new systemd
+// invocation ID. It reports whether the restarted agent answered at all. The error's text completes the sentence "the agent
+// …".
 func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered bool, _ error) {
 	begun := time.Now()
-	// Restart the agent if the installation has not: the host's policy may forbid restarts by packages, and a rollback that
-	// copies files restarts nothing.
+	// If the old agent process is still running, restart it. The host's policy may forbid package scripts to restart
+	// services, and a rollback that only copies files restarts nothing.
 	if g.lastStart(ctx).invocation == before {
 		_, _ = g.run(ctx, "systemctl", "daemon-reload")
 		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // the loop below detects a failed restart
@@ -178,9 +179,8 @@ func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered 
 
 // lastLogLine returns the last line that these processes have logged, formatted as a suffix for an error.
 //
-// It selects lines by the process id, which the kernel gives to journald with each line. journald looks the unit up
-// later, and may not find it for a process that has exited. Selecting by time would also match the last lines of the
-// earlier agent.
+// It filters the journal by process ID. Filtering by unit is unreliable, because journald may fail to attribute the last
+// lines of a process that has exited. Filtering by time would also match lines of the earlier agent.
 func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
 	if len(starts) == 0 {
 		return ""

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/syspackage"
 )
 
-// lockTimeout is how long the guard waits for another program to release the package manager's lock.
+// lockTimeout is how long an upgrade waits for another program to release the package manager's lock.
 const lockTimeout = 5 * time.Minute
 
 var (
@@ -49,8 +49,9 @@ func (h Host) install(ctx context.Context, format, file string) error {
 	}
 }
 
-// saveEarlierRelease copies the installed release for a rollback, because the host may not have its package file. It
-// copies the package's files, and for a deb its control file and scripts. It omits configuration, which no step changes.
+// saveEarlierRelease backs up the installed release for a rollback, because its package file may no longer be available. It
+// copies the package's files, and for a deb also the control file and scripts. Files in /etc are skipped, because an upgrade
+// preserves them.
 func (h Host) saveEarlierRelease(ctx context.Context, format string) error {
 	list := []string{"dpkg-query", "--listfiles", syspackage.Name}
 	if format == syspackage.RPM {
@@ -120,8 +121,8 @@ func (h Host) saveDebControl(ctx context.Context) error {
 	return err
 }
 
-// restoreEarlierRelease reinstalls the earlier release. For a deb, it rebuilds the package and installs that. Otherwise, or if
-// that fails, it copies the files back, and recorded is false because the package manager still lists the new release.
+// restoreEarlierRelease reinstalls the earlier release. For a deb, it rebuilds the package and installs that. For an rpm, or
+// if that fails, it just copies the files back. It reports whether the package manager's database was rolled back too.
 func (h Host) restoreEarlierRelease(ctx context.Context, format string) (recorded bool, err error) {
 	from := h.upgradePath(earlierDir)
 	if format == syspackage.Deb {

@@ -1,8 +1,8 @@
 // Package upgrade installs another release of ganglion on this host, and returns to the earlier
 // one if the new agent does not come up.
 //
-// The agent only prepares an upgrade. A guard process carries it out: a copy of the agent's own program, in a systemd
-// unit of its own. DESIGN.md has the steps.
+// The agent only prepares an upgrade. A separate process, the upgrade guard, installs the package and watches the new agent.
+// It runs a duplicate of the old binary in its own systemd unit. DESIGN.md has the steps.
 package upgrade
 
 import (
@@ -41,8 +41,8 @@ const (
 	earlierDir = workDir + "/earlier" // the files of the earlier package
 )
 
-// recordFormat is the format of the record file. It must stay compatible across releases, because the guard of an
-// earlier release writes the record that a later agent reads.
+// recordFormat is the format version of the upgrade's state file. It must stay compatible across releases, because the old
+// release writes the file and the new one reads it.
 const recordFormat = 1
 
 // Phase is how far an upgrade has come.
@@ -87,8 +87,8 @@ func Installed() string {
 	if self, _ := os.Executable(); self != programPath {
 		return ""
 	}
-	// Look for marker files, because the agent starts while dpkg or rpm holds its lock. Only the rpm has ganglion.cil; both
-	// packages have stop-copies.
+	// Do not query dpkg or rpm, because the agent may start while they hold their lock. Look for files that the packages
+	// install instead. Test for the rpm first, because it contains the deb's marker file too.
 	for _, mark := range [][2]string{{syspackage.RPM, "/usr/lib/ganglion/ganglion.cil"}, {syspackage.Deb, "/usr/lib/ganglion/stop-copies"}} {
 		if _, err := os.Stat(mark[1]); err == nil {
 			return mark[0]
@@ -163,8 +163,8 @@ func checkPackage(req Request) (syspackage.Info, error) {
 	return info, err
 }
 
-// prepare puts the package, the guard and its unit in place, and starts the guard. It saves the record last, so a guard
-// that starts too early finds the previous record and only cleans up.
+// prepare stages the package and starts the systemd unit that installs it. The new state file is saved only after everything
+// else is in place. If the host reboots before that, the unit finds no pending upgrade and only cleans up.
 func (h Host) prepare(ctx context.Context, req Request, r Record) error {
 	if err := os.RemoveAll(h.upgradePath(workDir)); err != nil {
 		return err
@@ -192,15 +192,15 @@ func (h Host) prepare(ctx context.Context, req Request, r Record) error {
 	return h.Resume(ctx)
 }
 
-// Resume starts the guard unless it is running. An agent calls it for an unfinished upgrade, because the previous agent
-// may have ended between saving the record and starting the guard.
+// Resume starts the systemd unit that carries out the upgrade, unless it is running. The agent calls it on finding an
+// unfinished upgrade, in case it crashed just before starting that unit.
 func (h Host) Resume(ctx context.Context) error {
 	_, err := h.run(ctx, "systemctl", "start", "--no-block", guardUnit)
 	return err
 }
 
-// unitTemplate is the systemd unit of the guard. It is not part of the package, which could replace or remove it. The
-// unit is enabled, so that the upgrade continues after a boot.
+// unitTemplate is the systemd unit for the process that carries out an upgrade. It is not shipped in the package, because
+// the upgrade could then replace or remove it. The unit is enabled, so that the upgrade continues after a reboot.
 const unitTemplate = `[Unit]
 Description=upgrade of ganglion, and the way back
 ConditionPathExists=%[1]s

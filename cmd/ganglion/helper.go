@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 )
 
-// runHelper runs this binary as a helper process, or as the demo's app or live program, if an agent has started it in that
-// role. In that case it does not return.
+// runHelper checks whether the agent launched this binary as one of its subprocesses, such as the log collector or a demo
+// workload. If so, it runs that subprocess and never returns.
 func runHelper() {
 	agent.RunHelper()
 	demo.RunCopy()

@@ -17,8 +17,8 @@ import (
 // removedCount is the pseudo-count for an app that the program wants removed.
 const removedCount = -1
 
-// countHistory is the history of the lower counts that a live program has wanted for an app, oldest first. It restarts
-// whenever the program wants the app's current count.
+// countHistory lists the copy counts that were requested for an app while its scale-down is delayed, oldest first. It is
+// cleared when the request to scale down is withdrawn.
 type countHistory []wantedCount
 
 type wantedCount struct {
@@ -26,7 +26,8 @@ type wantedCount struct {
 	count int
 }
 
-// withCount returns the history with count appended, and without the entries that were superseded more than span ago.
+// withCount returns the history with a newly requested copy count appended. It drops entries that were superseded before the
+// start of the window.
 func (w countHistory) withCount(count int, now time.Time, span time.Duration) countHistory {
 	if len(w) == 0 || w[len(w)-1].count != count {
 		w = append(slices.Clip(w), wantedCount{now, count})
@@ -41,7 +42,7 @@ func (w countHistory) highest() int {
 	return slices.MaxFunc(w, func(a, b wantedCount) int { return cmp.Compare(a.count, b.count) }).count
 }
 
-// draft computes which part of a live program's output may be applied now.
+// draft takes the declarations that a user's program has generated, and works out which changes the safety limits allow now.
 type draft struct {
 	Input
 	governor *Governor
@@ -51,8 +52,8 @@ type draft struct {
 	removalAllowance int  // copies that this change may still remove
 	endsTooMany      bool // the apps to be removed or scaled to 0 have more copies than MaxRemoved allows
 
-	before, after intent.Intents // the old and the new form of the intents that may change
-	target        intent.Intents // all declarations in the program's set after this change
+	before, after intent.Intents // old and new specs of the declarations that may change
+	target        intent.Intents // everything that the user's program will manage after this change
 	wantedCounts  map[string]countHistory
 	holds         []topology.Hold
 	awaitedCounts []topology.Hold // apps whose scale-down is delayed; Why holds the wanted count as text
@@ -76,8 +77,8 @@ func (d *draft) copiesStoppedByRemoving(a topology.App) int {
 	return a.Spec.Copies()
 }
 
-// decideApps decides which of the program's changes to apps are applied now. Apps that lose all their copies are the first
-// to use the removal allowance, because they cannot be reduced in steps.
+// decideApps decides which of the requested app changes are applied now. One change may remove only a limited share of all
+// copies. Apps that are deleted or scaled to zero draw on this limit first, because they cannot be reduced in steps.
 func (d *draft) decideApps() {
 	wanted := map[string]*intent.App{}
 	for i, spec := range d.Intents.Apps {
@@ -121,8 +122,8 @@ func (d *draft) decideApps() {
 	}
 }
 
-// decideApp returns the next specification of an existing app, or nil if the app is removed now. wanted
-// is nil if the output lacks the app.
+// decideApp returns the spec that an existing app gets now, or nil if the app is deleted now. The requested spec is nil if
+// the user's program no longer declares the app.
 func (d *draft) decideApp(a topology.App, wanted *intent.App) *intent.App {
 	name, keep := a.Spec.Name, &a.Spec
 	if wanted == nil && d.Partial {
@@ -170,8 +171,9 @@ func (d *draft) decideApp(a topology.App, wanted *intent.App) *intent.App {
 
 func intentsOf(a intent.App) intent.Intents { return intent.Intents{Apps: []intent.App{a}} }
 
-// describeDestructiveChange describes how a change of an app could end its copies or lose their data, or returns "". The text covers
-// everything that an approval would allow. A lower count alone is not a loss.
+// describeDestructiveChange describes how a new spec could stop an app's copies or lose their data. It returns "" for a safe
+// change, including a plain scale-down. A user approves the change based on this text, so a scale-down that comes with a
+// destructive change is listed too.
 func describeDestructiveChange(a topology.App, next intent.App) string {
 	var parts []string
 	if was, is := a.Spec.Kind(), next.Kind(); was != is {
@@ -203,8 +205,8 @@ func wasRolledBack(a topology.App, version string, since uint64) (why string, ok
 	return "", false
 }
 
-// decideLowerCount returns the count that an app gets now, when the program wants fewer copies or the app's removal. It
-// records a hold for the part of the reduction that must wait.
+// decideLowerCount applies the safety limits to a requested scale-down or deletion, and returns the copy count that the app
+// gets now. If part of the request must wait, it records the reason.
 func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 	name, have, span := a.Spec.Name, a.Spec.Copies(), d.Program.Limits.LowerAfter.Std()
 	what := fmt.Sprintf("lower the count of %s from %d to %d", name, have, wanted)
@@ -212,7 +214,7 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 		what = "remove app " + name
 	}
 
-	if h, ok := d.holdSuspectScaleDown(a, wanted); ok && !(d.approved && h.Approvable()) { // the LowerAfter wait starts again once this hold ends
+	if h, ok := d.holdSuspectScaleDown(a, wanted); ok && !(d.approved && h.Approvable()) { // the scale-down delay starts over once the fault has cleared
 		if d.addHold(h.Kind, name, "it does not %s while %s", what, OneLine(h.Why)); h.Approvable() {
 			d.awaitedCounts = append(d.awaitedCounts, topology.Hold{App: name, Why: strconv.Itoa(wanted)})
 		}
@@ -227,7 +229,8 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 		}
 	}()
 
-	// Two scale-downs are at least half of LowerAfter apart, so that they leave part of the rate limit for scale-ups.
+	// Besides the scale-down delay itself, wait half as long between two scale-downs. This keeps scale-downs from using up
+	// the rate limit that they share with scale-ups.
 	left := max(span-d.now.Sub(w[0].since), span/2-d.now.Sub(d.governor.lastLowering))
 	switch to := w.highest(); {
 	case d.approved:
@@ -261,8 +264,9 @@ func (d *draft) decideLowerCount(a topology.App, wanted int) (count int) {
 	return have
 }
 
-// holdSuspectScaleDown returns a reason to delay a scale-down or a removal that the program may want only because of a
-// fault: a lost host, or load that was not measured.
+// holdSuspectScaleDown checks whether a fault may have caused the request to scale down or delete an app. If so, it returns
+// the reason to wait. For a scale-down, the fault is missing load measurements. For a deletion, it is a lost host that may
+// have the app's data.
 func (d *draft) holdSuspectScaleDown(a topology.App, wanted int) (topology.Hold, bool) {
 	name := a.Spec.Name
 	if wanted != removedCount {
@@ -286,8 +290,8 @@ func (d *draft) holdSuspectScaleDown(a topology.App, wanted int) (topology.Hold,
 	return topology.Hold{}, false
 }
 
-// decideReflexesAndSenses adds the program's top-level reflexes (self-healing rules) and senses (their data sources) to the
-// draft. Unlike a scale-down, changes to them have no waiting period.
+// decideReflexesAndSenses adds the requested top-level reflex rules and their sensors to the plan. Unlike a scale-down,
+// changes to them have no waiting period.
 func (d *draft) decideReflexesAndSenses() {
 	present := d.State.Declared(d.Program.Set)
 	d.before.Reflexes, d.before.Senses = present.Reflexes, present.Senses

@@ -12,8 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// Pinned prepares a program's output as ganglion apply would send it. It sorts the declarations by name, replaces images and
-// packages by their pinned digests, and fills in the images' defaults. The function read looks up an image by its digest.
+// Pinned prepares generated declarations in the same way as "ganglion apply". It sorts them by name, and replaces references
+// to images and packages by their pinned digests. It then fills in each image's default settings, which it gets from
+// loadImage.
 func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
 	for kind, name := range in.Names() {
 		switch kind {
@@ -70,7 +71,8 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 	return in, nil
 }
 
-// sortedByName returns a copy of the apps, reflexes and senses, each sorted by name.
+// sortedByName returns the declarations sorted by name within each kind, without modifying its argument. The result contains
+// only Apps, Reflexes and Senses.
 func sortedByName(in intent.Intents) intent.Intents {
 	return intent.Intents{
 		Apps:     slices.SortedFunc(slices.Values(in.Apps), func(a, b intent.App) int { return cmp.Compare(a.Name, b.Name) }),
@@ -79,5 +81,5 @@ func sortedByName(in intent.Intents) intent.Intents {
 	}
 }
 
-// Sum returns a hash of intents, whatever their order.
+// Sum returns a hash of the declarations that does not depend on their order.
 func Sum(in intent.Intents) string { return Hash(sortedByName(in)) }

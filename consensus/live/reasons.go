@@ -11,11 +11,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// changeExplainer explains the changes of a live program's decision. It uses the reasons that the program gave, and the
-// differences between the program's view in this decision and in the previous one.
+// changeExplainer explains why a user's program, such as an autoscaler, made a change. It uses the program's own stated
+// reasons, and compares the program's inputs with those of its previous change.
 type changeExplainer struct {
 	before, now Record
-	first       bool     // this is the first decision since the program was applied
+	first       bool     // the user's program has made no change since it was last deployed
 	others      []string // descriptions of how hosts and apps have changed since the previous decision
 }
 
@@ -31,8 +31,9 @@ func newChangeExplainer(in Input) changeExplainer {
 	return r
 }
 
-// explain returns the reason for a change. The reason that the program itself gave comes first if it is new. It also comes
-// first for a scale-down, which follows its cause only after a wait.
+// explain returns a one-line explanation of a change, normally a list of changed inputs such as "host h2 is lost". The
+// program's own stated reason is put at the front if it differs from last time. For a scale-down it is included even if
+// unchanged, because scale-downs are delayed and their reason may be old.
 func (r changeExplainer) explain(c topology.LiveChange) string {
 	key, list := topology.KeyOf(c.Kind, c.Name), r.others
 	own, was, is := r.now.Output.Because[key], r.before.View.Time, r.now.View.Time
@@ -67,7 +68,7 @@ func describeDifferences[V any](kind string, before, after map[string]V, change 
 		case !had && kind == "host":
 			text = "has joined"
 		case !had:
-			text = "" // a new app is not a cause: the program most likely created it
+			text = "" // do not list a new app: most likely the user's program created it itself
 		}
 		if text != "" {
 			list = append(list, kind+" "+name+" "+text)

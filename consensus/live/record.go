@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Record holds the input and the output of one run of a live program. View has only the values that the program has
-// read.
+// Record holds the input and output of one run of a user's program, such as an autoscaler. The input includes only the
+// values that the program actually read.
 type Record struct {
 	View   intent.ViewData `json:"view"`
 	Output intent.Output   `json:"output"`

@@ -1,6 +1,6 @@
-// Package live decides which part of a live program's output is applied. It builds the view of the mesh that the
-// program reads, and enforces the program's limits on its output. Like the planner it only proposes commands, and has
-// no clock and no I/O. Package agent/programs runs the programs.
+// Package live holds the decision logic for live programs. A live program is user code, such as an autoscaler, that the
+// leader reruns to generate app specs from the cluster's state. This package builds the program's input, and applies safety
+// limits to its output. It only proposes commands, and has no clock and no I/O. Package agent/programs runs the programs.
 package live
 
 import (
@@ -15,10 +15,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Measured holds the samples that hosts have collected, for each measured value that a live program reads.
+// Measured maps each metric query of a user's program to the samples that the hosts have collected for it.
 type Measured map[intent.Read][]intent.Sample
 
-// Source holds the state and the observations from which a live program's view is built.
+// Source holds the cluster data from which the input of a user's program is built.
 type Source struct {
 	State  *topology.State
 	Obs    topology.Observations
@@ -27,7 +27,8 @@ type Source struct {
 	Rights topology.Rights                  // the program's access rights; the view omits apps outside of them
 }
 
-// View returns the view of the mesh that a live program reads, without the Measured values.
+// View builds the snapshot of hosts and apps that a user's program gets as its input. Metric samples are added separately,
+// by Measured.AddTo.
 func View(src Source) intent.ViewData {
 	view := intent.ViewData{
 		Time: src.Now.UTC().Truncate(time.Second), Hosts: make(map[string]intent.HostData, src.State.NumHosts()),
@@ -52,11 +53,11 @@ func View(src Source) intent.ViewData {
 	return view
 }
 
-// AddTo adds the samples to a view. It omits the samples of lost hosts, and the samples from copies of an app that has
-// no ready copy.
+// AddTo adds the samples to a program's input. It skips sensor readings from lost hosts. For an app without a ready copy, it
+// adds only the metrics that the ingress measures.
 func (m Measured) AddTo(view *intent.ViewData) {
 	view.Senses = map[string][]intent.Sample{}
-	for r, samples := range m { // map order does not matter: all reads of one metric have the same samples
+	for r, samples := range m { // order does not matter: queries for the same metric share their samples
 		addSamplesToView(view, r, samples)
 	}
 	for name, samples := range view.Senses { // remove duplicates, which occur if a value is read for one host and for all hosts
@@ -65,13 +66,14 @@ func (m Measured) AddTo(view *intent.ViewData) {
 	}
 }
 
-// MissingText returns the message that a program waits for the value r. why may be empty.
+// MissingText returns the status message for a program that is waiting for an input value. The reason is appended if it is
+// not empty.
 func MissingText(r intent.Read, why string) string {
 	return OneLine(strings.TrimSuffix("it waits for the "+r.String()+": "+why, ": "))
 }
 
-// AbsentApp returns an explanation if r reads a value of an app that neither exists nor is declared by this run, and
-// otherwise "". Such a program would wait for the value for ever.
+// AbsentApp detects a query that can never be answered, because it names an unknown app. An app is unknown if it is neither
+// in the cluster nor in the recorded output. The result is a message for the user, or "" if the query is fine.
 func (run Record) AbsentApp(r intent.Read) string {
 	if _, exists := run.View.Apps[r.App]; exists || r.App == "" || slices.Contains(topology.KeysOf(run.Output.Intents), r.App) {
 		return ""
@@ -131,8 +133,8 @@ func SpreadCPU(view intent.ViewData) {
 	}
 }
 
-// Restrict returns only those values of a view that a program has read, as listed in reads. The program's output depends on
-// nothing else, so it needs to run again only when this result changes.
+// Restrict reduces a snapshot of the cluster to the values that the given queries ask for. A user's program depends only on
+// the values that it queried, so it needs to run again only when this result changes.
 func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 	out := intent.ViewData{Hosts: map[string]intent.HostData{}, Apps: map[string]intent.AppData{}, Senses: map[string][]intent.Sample{}}
 	var every time.Duration

@@ -14,9 +14,9 @@ type floatingAddressPlanner struct {
 	draft *draft
 }
 
-// plan grants each unleased floating address to one of the hosts that want it. A grant disrupts nothing, so it does not
-// count against the action budget. Nor does the failure gate (S9) block it: an address without a lease is in use nowhere,
-// even if the leader misjudges the hosts' health.
+// plan grants each unleased floating address to one of the hosts that want it. An unleased address is in use nowhere, so
+// granting it is always safe. Grants therefore do not count against the limit on automatic actions, and continue even while
+// many hosts look unhealthy.
 func (p *floatingAddressPlanner) plan() {
 	wanted := p.candidatesByAddress()
 	if len(wanted) == 0 {

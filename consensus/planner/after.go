@@ -7,9 +7,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// findAwaitedJob sets a.awaitedJob if the app's new version must wait for its certificate, or for a one-shot job in
-// Spec.After to succeed. An app also inherits the waits of the apps in Spec.After, so that the apps of a release start in
-// order.
+// findAwaitedJob works out what blocks an app's new version from starting, and stores it in awaitedJob. The blocker is a
+// one-shot job that has not succeeded yet, or an app that still lacks its certificate, possibly this one. Dependencies in
+// Spec.After are followed recursively, so that apps deployed together start in order.
 func (v *meshView) findAwaitedJob(a *appPlan) {
 	if a.afterListChecked || a.Version == a.Stable || a.Rollout.Back {
 		return
@@ -57,7 +57,7 @@ func (a *appPlan) awaitedJobReason() string {
 	return why + " to succeed"
 }
 
-// addAwaitedJobToStatus adds the reason to the status of an app whose version waits for a job or a certificate.
+// addAwaitedJobToStatus explains in an app's status that its rollout is waiting for a job or a certificate, if it is.
 func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
 	if a.awaitedJob == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
 		return

@@ -16,9 +16,9 @@ func (a *appPlan) lastApply() topology.Applied {
 	return topology.Applied{}
 }
 
-// listAppsNotRolledBack fills in st.Ahead for an app that was rolled back. It lists the other apps of its set that were
-// updated by the same apply and still run their new versions. It omits one-shot jobs, which have already run, and apps
-// without an earlier version.
+// listAppsNotRolledBack warns of a partial rollback. If this app was rolled back, it lists in the status the apps that were
+// deployed together with it and still run their new versions. One-shot jobs and apps without an earlier version are left
+// out.
 func (v *meshView) listAppsNotRolledBack(a *appPlan, st *topology.AppStatus) {
 	left := a.lastApply()
 	if a.Set == "" || left.Version == a.Version || left.Index == 0 {

@@ -50,7 +50,7 @@ func (v *meshView) linkAntiAffinityApps() {
 // without a copy, because the copy can restart only where its data is.
 func (a *appPlan) occupies(h *hostPlan) bool { return h.copiesByApp[a.Spec.Name] > 0 || a.dataHosts[h] }
 
-// antiAffinityConflictOn returns an app that occupies the host and conflicts with a by place.avoid, or nil.
+// antiAffinityConflictOn returns an app on the host that must not share a host with this app, or nil if there is none.
 func (a *appPlan) antiAffinityConflictOn(h *hostPlan) *appPlan {
 	for _, rival := range a.rivals {
 		if rival.occupies(h) {
@@ -77,8 +77,9 @@ func (a *appPlan) antiAffinityConflictText(rival *appPlan, h *hostPlan) string {
 	return what + rival.Spec.Name + ", which avoids " + a.Spec.Name
 }
 
-// antiAffinityAllows reports whether place.avoid allows the copy on a host. A rule never keeps a copy from its data, or a
-// singleton from a new lease on its current host: if the two apps cannot be separated, both run.
+// antiAffinityAllows reports whether the anti-affinity rules (place.avoid) allow the copy on a host. Two cases are exempt,
+// because running matters more than separation: a copy that must run where its data is, and a singleton that restarts on its
+// current host.
 func (n *placementNeed) antiAffinityAllows(h *hostPlan) bool {
 	return len(n.app.rivals) == 0 || n.home != nil || n.mayStayOn == h || n.app.antiAffinityConflictOn(h) == nil
 }
@@ -124,7 +125,7 @@ type antiAffinityPlanner struct {
 // conflictingAppOnHost is one of the two apps in a place.avoid conflict on a host.
 type conflictingAppOnHost struct {
 	app    *appPlan
-	copies []*copyPlan // the app's regular copies on the contested host
+	copies []*copyPlan // the app's copies on that host, not counting surge copies
 }
 
 func (p *antiAffinityPlanner) plan() {
@@ -174,7 +175,7 @@ func (p *antiAffinityPlanner) separate(h *hostPlan, x, y conflictingAppOnHost) {
 	}
 }
 
-// yieldHostTo marks the copies of x to leave their host to the other app.
+// yieldHostTo marks this app's copies for moving off the host, so that the other app can stay.
 func (x conflictingAppOnHost) yieldHostTo(to conflictingAppOnHost) {
 	for _, c := range x.copies {
 		c.yieldsTo = cmp.Or(c.yieldsTo, to.app)
@@ -189,13 +190,13 @@ func (x conflictingAppOnHost) isMoving() bool {
 	})
 }
 
-// isTemporaryOn reports whether an app is expected to leave a host anyway, because it is there with a job run, a surge copy,
-// or a copy that a user is moving with its data.
+// isTemporaryOn reports whether an app is expected to leave a host anyway. That applies to a running job, to a surge copy,
+// and to a copy that a user is already moving.
 func (p *antiAffinityPlanner) isTemporaryOn(h *hostPlan, x conflictingAppOnHost) bool {
 	return x.app.IsJob() && !x.app.dataHosts[h] || h.copiesByApp[x.app.Spec.Name] > len(x.copies) || slices.ContainsFunc(x.copies, p.view.isTransferring)
 }
 
-// stayReason returns why x cannot leave the host to the other app, or "" if it can.
+// stayReason returns why the first of two conflicting apps cannot move off their shared host, or "" if it can.
 func (p *antiAffinityPlanner) stayReason(x, other conflictingAppOnHost) string {
 	switch a := x.app; {
 	case a.Spec.PerHost && (a.KeepsData() || !a.avoids(other.app)):
@@ -217,7 +218,7 @@ func (p *antiAffinityPlanner) stayReason(x, other conflictingAppOnHost) string {
 	return ""
 }
 
-// recordConflict records why the copies of x stay on a host although place.avoid forbids it.
+// recordConflict records why an app's copies stay on a host although place.avoid forbids it.
 func (p *antiAffinityPlanner) recordConflict(h *hostPlan, x, other conflictingAppOnHost) {
 	why := "stays on " + h.Name + " although that has " + x.app.antiAffinityConflictText(other.app, h) + "; " + p.stayReason(x, other)
 	for _, c := range x.copies {

@@ -24,25 +24,23 @@ func (c *copyPlan) applyReport() {
 // isStoppedByUser reports whether a user has stopped the copy, as opposed to a stop for a move.
 func (c *copyPlan) isStoppedByUser() bool { return c.Stopped && c.Leaving == "" }
 
-// isConfirmedStopped reports whether the host has received the order to stop the copy and reports no process
-// for it.
+// isConfirmedStopped reports whether the host has received the instruction to stop the copy, and reports no process for it.
 func (c *copyPlan) isConfirmedStopped() bool {
 	return c.host.reporting && c.host.obs.Slice >= c.Generation && (!c.reported || c.obs.Over() || c.reportCurrent && c.obs.State == topology.CopyFailed)
 }
 
 // failedAtCurrentVersion reports whether a copy has failed at the current version.
 func (c *copyPlan) failedAtCurrentVersion() bool {
-	// A copy that is ready, and was started before the app's last change, has recovered even if its host still reports an
-	// old failure. Counting it as failed would make the change restart it. Only the trial of a new version still counts that
-	// failure.
+	// Ignore an old failure if the copy is ready again and was started before the app's last change. Otherwise the rollout
+	// would restart a working copy. The failure does count while a new version is still being tested.
 	if c.ready && c.obs.Version == c.Version && c.Generation < c.app.Modified && !c.app.OnTrial() {
 		return false
 	}
 	return c.Version == c.app.Version && (c.isFailing() || c.failedAfterHealthy())
 }
 
-// failedAfterHealthy reports whether a copy of the new, unproved version was ready for healthy_for, and then exited or
-// failed its checks. The failure still counts after the copy has recovered, unless the app has on_failure = forward.
+// failedAfterHealthy reports whether a copy became healthy during the rollout of a new version, and then exited or failed
+// its checks. The failure still counts after the copy has recovered, unless the app has on_failure = forward.
 func (c *copyPlan) failedAfterHealthy() bool {
 	if !c.reportCurrent || !c.host.reporting || c.Stopped || !c.app.OnTrial() || !c.app.isChanging() {
 		return false
@@ -74,14 +72,15 @@ func (c *copyPlan) unreadyFor() time.Duration {
 	return c.obs.Age
 }
 
-// wasProvedHealthy reports whether a copy had proved its version, by being ready for healthy_for, as of its host's last
-// report.
+// wasProvedHealthy reports whether the copy has stayed ready for the required time (update.healthy_for), and has not failed
+// since. It goes by the host's last report, however old. A copy that has completed successfully also passes.
 func (c *copyPlan) wasProvedHealthy() bool {
 	return c.done || c.reportCurrent && max(c.obs.ReadyFor, c.obs.BestReady) >= c.app.healthyFor && c.obs.LapsedAfter == 0
 }
 
-// isOutdated reports whether a rollout has yet to change the copy. That is so if the copy has another version or too
-// high a number, is due for a restart, or had failed before the user's last apply.
+// isOutdated reports whether a rollout has yet to replace or restart the copy. That applies if it runs another version, is
+// due for a restart, or had failed before the last apply. In an app that gives each copy its own address, it also applies if
+// the copy's index is outside 0 to count-1.
 func (c *copyPlan) isOutdated() bool {
 	return c.Version != c.app.Version || c.hasPeerNumberBeyondCount() || c.Generation < c.app.RestartAt && !c.changed && !c.Surge ||
 		c.app.isChanging() && c.Generation < c.app.Modified && c.failedAtCurrentVersion()

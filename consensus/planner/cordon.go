@@ -12,8 +12,9 @@ const (
 	manyCordonsWhy = "too many hosts are out of service to do without it"
 )
 
-// CordonsIgnored returns why the mesh does not act on the cordons of its hosts, or "" if it does. Cordons do not shut
-// the failure gate: a host with a full disk must not block the replacement of a lost host's copies.
+// CordonsIgnored returns why the mesh currently ignores cordons, or "" if it honours them. They are ignored if the feature
+// is off or too many hosts are impaired. This limit is separate from the pause after a mass failure, so that hosts with full
+// disks cannot block failover.
 func CordonsIgnored(s *topology.State, obs topology.Observations) string {
 	if s.SelfCordon().Off {
 		return cordonsOffWhy
@@ -59,8 +60,8 @@ func (n *placementNeed) cordonAllows(h *hostPlan) bool {
 // hasDiskCordon reports whether a host is cordoned for a failing disk, and so may be unable to stop a copy.
 func (h *hostPlan) hasDiskCordon() bool { return h.cordon == topology.CordonDisk }
 
-// shouldLeaveCordonedHost reports whether a copy is to leave its cordoned host. Copies with data, jobs and apps that are bound to
-// their hosts stay.
+// shouldLeaveCordonedHost reports whether a copy should be moved off its cordoned host. It stays if it stores data there,
+// belongs to a job, or is otherwise tied to the host.
 func (c *copyPlan) shouldLeaveCordonedHost() bool {
 	return c.mayLeaveCordonedHost() && !c.hasUndeclaredData()
 }
@@ -81,9 +82,10 @@ func (c *copyPlan) mayLeaveCordonedHost() bool {
 	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
 }
 
-// needsStopFirstCordonMove reports whether a copy leaves its cordoned host by stopping first and then starting elsewhere. That
-// interrupts the service, so it is normally done only to a copy that is not ready. A ready copy moves this way only if it
-// cannot run beside a replacement, and its host was cordoned by a rule or as unreachable.
+// needsStopFirstCordonMove reports whether a copy leaves its cordoned host by stopping before it starts elsewhere. This
+// causes downtime, so it is normally done only to a copy that is not ready anyway. The exception is a copy that cannot
+// overlap with a replacement, such as a singleton. It may be stopped while ready if a rule or a network fault caused the
+// cordon.
 func (c *copyPlan) needsStopFirstCordonMove() bool {
 	a := c.app
 	switch {
@@ -101,9 +103,9 @@ func (c *copyPlan) needsStopFirstCordonMove() bool {
 	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.shouldMoveForReachability())
 }
 
-// shouldMoveForReachability reports whether a ready copy should move because other hosts cannot reach it. Its current host
-// must be able to reach another ready copy, so that clients there are still served. The app's only ready copy moves
-// regardless, because the other hosts outnumber its own.
+// shouldMoveForReachability reports whether a ready copy should move because other hosts cannot reach it. Clients on its
+// current host must not lose the service, so that host must be able to reach another ready copy. If no other copy is ready,
+// it moves anyway: serving the rest of the cluster matters more than serving one host.
 func (c *copyPlan) shouldMoveForReachability() bool {
 	missed := c.host.addressMissed
 	if c.app.Versions[c.Version].Run.OwnNetwork() {
@@ -125,7 +127,8 @@ func (h *hostPlan) canReach(c *copyPlan) bool {
 	}
 	link := c.app.Versions[c.Version].Run.OwnNetwork()
 	return !slices.ContainsFunc(h.obs.Misses, func(m topology.MissedHost) bool {
-		// An unreachable host has probed only a few other hosts, so assume that a failed probe applies to all hosts.
+		// A host probes only a few of the others. If it is marked as cut off from the cluster, assume that it cannot reach
+		// the unprobed hosts either.
 		return m.Link == link && (m.Host == c.Host || h.obs.Unreachable)
 	})
 }
@@ -141,8 +144,8 @@ func (v *meshView) isLastReachableCopy(c *copyPlan) bool {
 	})
 }
 
-// countActiveReplacements counts the replacements that update.parallel limits. A healthy replacement for a copy on a cordoned host
-// does not count: it may wait for long, and must not block a drain.
+// countActiveReplacements returns how many replacement copies count against the update.parallel limit. A healthy replacement
+// for a copy on a cordoned host is left out, because it may wait for a long time and must not block a drain.
 func (a *appPlan) countActiveReplacements() (n int) {
 	for _, r := range a.replacements {
 		if old := a.replacedCopy(r); old == nil || !r.healthy || r.Relief.Balance || old.isAskedToLeave() {
@@ -187,7 +190,7 @@ func (p *cordonPlanner) plan(a *appPlan) {
 			p.recordStayReason(c, frozenWhy)
 		case p.gate.shut:
 			p.recordStayReason(c, p.gate.reason())
-		case p.gate.mayShut: // the gate is undecided only briefly, so wait without recording a reason
+		case p.gate.mayShut: // a mass failure is suspected; this resolves quickly, so record no reason
 		case a.usesStartFirstMoves():
 			p.startReplacement(a, c)
 		case c.host.hasDiskCordon() && !c.ready:
@@ -222,10 +225,10 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 	}
 }
 
-// abandonCopy moves a failing copy off a host that cannot stop it, as if the host were lost. A singleton only gets the
-// order to leave; the leader then lets its lease expire.
+// abandonCopy reschedules a failing copy whose host cannot stop it, as if the host were lost. A singleton must never run
+// twice, so it is only told to stop. It starts elsewhere once its lease has ended.
 func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
-	failing := a.grace // a copy that its host has never started gets no grace period
+	failing := a.grace // default for a copy that never started: treat the grace period as over
 	if !c.host.obs.Reports() {
 		failing = c.host.obs.ReportAge
 	} else if c.reportCurrent {

@@ -158,14 +158,14 @@ type Decision struct {
 	Moves    []topology.Move
 	Unplaced []topology.Unplaced
 	Stays    []topology.Unplaced // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
-	Withheld []topology.Unplaced // copies left on lost hosts while moves are blocked; each reason is a constant text
+	Withheld []topology.Unplaced // copies that may not leave their lost hosts yet, each with the reason
 	Held     string              // why the copies of a seemingly lost host are not moved; empty if nothing blocks that
 	Stages   []StageWait         // why the staged rollouts of new reflex rules are waiting
 	Balance  string              // the current rebalancing move, or why that move waits; empty if there is none
-	GateShut bool                // the failure gate is shut; pass it back in Observations
-	Calm     bool                // so few hosts are unhealthy that a shut failure gate will open after its delay
-	// OpensIn is the time until a shut failure gate opens, if enough hosts stay healthy. It is 0 if the gate is open or Calm
-	// is false.
+	GateShut bool                // automatic moves are paused after a mass failure; pass it back in Observations
+	Calm     bool                // enough hosts are healthy for paused automatic moves to resume after a delay
+	// OpensIn is the time until automatic moves resume after a mass failure, provided that the hosts stay healthy. It is 0
+	// if moves are not paused, or if too many hosts are still unhealthy.
 	OpensIn time.Duration
 	Wake    time.Duration // decide again after this delay even if nothing changes; 0: no need
 
@@ -175,5 +175,7 @@ type Decision struct {
 
 	Withdrawn []topology.CopyKey // ready copies that are about to be changed, and should get no new connections
 
-	updateWaits []topology.CopyKey // entries of Unplaced that are running, but whose update is blocked by min_ready
+	// updateWaits lists the running copies whose update is blocked by min_ready. They also appear in Unplaced, but only so
+	// that the reason is reported.
+	updateWaits []topology.CopyKey
 }

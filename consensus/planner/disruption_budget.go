@@ -6,9 +6,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// disruptionTally holds the counts that the disruption budget (S5) limits.
+// disruptionTally counts an app's copies by state, to decide how many more may be stopped or updated at once.
 type disruptionTally struct {
-	unhealthy        int // copies missing or not yet healthy; the planner causes at most update.parallel
+	unhealthy        int // copies that are missing or not yet healthy; counts against update.parallel
 	changedUnhealthy int // copies that the rollout has already updated, and that are not healthy yet
 	exposed          int // copies that have or will get the current version and are not healthy
 	outdated         int // copies still to be changed, except those that a user stopped
@@ -38,7 +38,8 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 				t.changedUnhealthy++
 			}
 		}
-		if (c.Version == a.Version || c.Leaving != "") && !c.isExemptFromRolloutLimit() { // a leaving copy gets the current version on its next host
+		// Count moving copies too, whatever their version, because they will restart with the current one.
+		if (c.Version == a.Version || c.Leaving != "") && !c.isExemptFromRolloutLimit() {
 			t.exposed++
 		}
 	}
@@ -52,7 +53,9 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 		}
 	}
 
-	if a.Rollout.Phase == topology.PhaseCanary { // in the canary phase healthy copies count too, but not those that a user stopped
+	// Recount for the canary limit, which includes healthy copies of the new version too. Copies that a user has stopped are
+	// left out.
+	if a.Rollout.Phase == topology.PhaseCanary {
 		t.exposed = 0
 		for _, c := range a.allCopies() {
 			if !c.isStoppedByUser() && !c.isExemptFromRolloutLimit() && (c.Version == a.Version || c.Leaving != "" && !c.healthy) {
@@ -64,7 +67,7 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 	return t
 }
 
-// maxCopiesOnUnprovedVersion returns how many copies may run the new version before it has proved healthy on them.
+// maxCopiesOnUnprovedVersion returns how many copies a rollout may update before it must wait for them to become healthy.
 func (a *appPlan) maxCopiesOnUnprovedVersion() int {
 	if a.Rollout.Phase == topology.PhaseCanary {
 		return a.canaryCount()
@@ -96,7 +99,7 @@ func (a *appPlan) maxUnavailable() int {
 }
 
 // isIgnoredByBudget reports whether the disruption budget ignores a copy, because a user stopped it or no host can run it.
-// Such a copy must not block a rollout. It may still count toward the limit of copies on an unproved version; see
+// Such a copy must not block a rollout. The limit on how many copies try a new version at once has its own exemptions; see
 // isExemptFromRolloutLimit.
 func (c *copyPlan) isIgnoredByBudget() bool {
 	return c.isStoppedByUser() || c.noPlaceReason != "" || c.app.Spec.PerHost && !c.host.obs.Alive
@@ -118,8 +121,8 @@ func (a *appPlan) mayAssignCurrentVersion(c *copyPlan) bool {
 	return !a.halted && !a.inBlueGreenTrial() && a.countDisruptions().exposed < allowed
 }
 
-// versionForNewCopy returns the version for a new copy, normally the current one. It returns the last stable version if the
-// rollout allows no more copies of the new version yet, or waits for a job.
+// versionForNewCopy returns the version for a new copy, normally the current one. It falls back to the last stable version
+// while the rollout cannot proceed, for example because it is at its limit or a prerequisite job has not finished.
 func (a *appPlan) versionForNewCopy() string {
 	if a.AwaitsData || a.mayAssignCurrentVersion(nil) {
 		return a.Version

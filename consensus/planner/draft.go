@@ -12,9 +12,11 @@ type draft struct {
 	view *meshView
 	gate *failureGate
 
-	ops                   []placementOp
-	atomicOps             int                   // number of ops at the start that must go into one command, even beyond maxOps
-	homes                 []topology.Rehomed    // new data hosts for the unplaced copies of a group that moves
+	ops       []placementOp
+	atomicOps int // number of ops at the start that must go into one command, even beyond maxOps
+	// When a group of co-located apps moves, dataHostChanges records the new data location of those copies that are not
+	// currently assigned to a host.
+	homes                 []topology.Rehomed
 	rollouts              []topology.SetRollout // at most one for each app
 	runs                  []topology.RunRecord
 	expiredJobs           []string // finished jobs to delete
@@ -30,7 +32,8 @@ type draft struct {
 	out                   Decision
 }
 
-// newDraft returns a draft without changes, which holds only the state of the failure gate.
+// newDraft starts an empty decision. It records only whether automatic moves are paused after a mass failure, and when to
+// check that again.
 func newDraft(view *meshView, gate *failureGate) *draft {
 	d := &draft{view: view, gate: gate, granted: map[string]bool{}}
 	d.out.GateShut, d.out.Calm = gate.shut, gate.calm
@@ -53,7 +56,7 @@ type placementOp struct {
 	transfer uint64 // id of the transfer that brought the copy's data to its new host; 0 if none
 }
 
-// put changes the placement of c to next. reason explains a change of host.
+// put gives an existing copy a new placement. If the host changes, it also records the move and its reason.
 func (d *draft) put(a *appPlan, c *copyPlan, next topology.Placement, reason string) {
 	var move *topology.Move
 	if c.Host != next.Host {
@@ -136,7 +139,7 @@ func (d *draft) leaseGrantFor(a *appPlan, next topology.Placement) *topology.Gra
 // markOpsAtomic makes all ops so far go into the next Place command, because a partial move of a group is inconsistent.
 func (d *draft) markOpsAtomic() { d.atomicOps = len(d.ops) }
 
-// isFull reports whether the draft has as many placement changes as one decision may make.
+// isFull reports whether the decision has reached its maximum number of placement changes.
 func (d *draft) isFull() bool { return len(d.ops) >= maxOps }
 
 // setRollout records the next state of an app's rollout. The last call of a decision wins.
@@ -158,8 +161,8 @@ func (d *draft) recordUnplaced(key topology.CopyKey, reason string) {
 	d.out.Unplaced = append(d.out.Unplaced, topology.Unplaced{Copy: key, Reason: reason})
 }
 
-// recordNoCapacity records that a rollout waits for a copy that fits at the stable version but not at
-// the version on trial.
+// recordNoCapacity records that a rollout is waiting for capacity. There are enough resources for the copy's old version,
+// but not for its new one.
 func (d *draft) recordNoCapacity(a *appPlan, n *placementNeed, reason string) {
 	d.recordUnplaced(n.key, reason)
 	if a.capacityWaitReason == "" {
@@ -187,8 +190,8 @@ func (d *draft) wakeAfter(delay time.Duration) {
 	}
 }
 
-// decision turns the draft into commands. Placements beyond maxOps are left for the next
-// decision; any prefix of the ops is consistent.
+// decision turns the collected changes into commands. Placement changes beyond maxOps are left for the next decision, which
+// is safe because any prefix of the list is consistent.
 func (d *draft) decision() Decision {
 	if ops := d.ops[:min(len(d.ops), max(maxOps, d.atomicOps))]; len(ops)+len(d.homes) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{Place: d.placeCommand(ops)})
@@ -235,7 +238,7 @@ func (d *draft) decision() Decision {
 	return d.out
 }
 
-// placeCommand combines ops into one Place, and records the moves among them.
+// placeCommand combines placement changes into a single Raft command, and records which of them move a copy to another host.
 func (d *draft) placeCommand(ops []placementOp) *topology.Place {
 	place := &topology.Place{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.expiredBalanceEntries, Rehomed: d.homes}
 	if d.failingHost != "" {

@@ -10,10 +10,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// usesStartFirstMoves reports whether a move starts a replacement before it stops a copy of the app. It is false for singletons
-// and jobs, which never run twice. It is false for per-host apps and those with disconnect = keep, which are bound to their
-// hosts, and for apps that use their copy numbers. It is also false during a rollout or another change, whose pace the moves
-// then follow.
+// usesStartFirstMoves reports whether the app's copies move by starting a replacement before the old copy stops. Several
+// cases rule this out. Singletons and jobs must never run twice. Per-host apps and those with disconnect = keep are tied to
+// their hosts. An app that reads its copy index would see a different one in the replacement. During a rollout, moves follow
+// the rollout's limits instead.
 func (a *appPlan) usesStartFirstMoves() bool {
 	return a.allowsReplacements() && a.replacesLost && len(a.StillUnfit()) < topology.MaxTried && !usesCopyNumber(a.Versions[a.Version])
 }
@@ -51,14 +51,18 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 	}
 
 	n, ok := p.needForReplacement(a)
-	if !ok || !a.mayAddReplacement() { // at the surge limit, stop first: a cordoned copy's waiting replacement fills in
+	// No further replacement can be added, so stop the copy first. A replacement that was already started because of a
+	// cordon can cover the gap.
+	if !ok || !a.mayAddReplacement() {
 		return false
 	}
 
 	n.goal = c.Goal
 	_, avoid := a.moveReason(c)
 	to := p.scheduler.choose(n)
-	if to == nil { // retry without excluding hosts where other copies failed, as a stop-first move does
+	// Retry, now also allowing hosts on which other copies have failed. The fallback, stopping the copy first, would allow
+	// those hosts too.
+	if to == nil {
 		n.avoidHosts = append(a.hostsClosedToReplacements(), avoid...)
 		to = p.scheduler.choose(n)
 	}

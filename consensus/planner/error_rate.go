@@ -17,13 +17,13 @@ const (
 	trafficCountsTimeout = 30 * time.Second
 )
 
-// newVersionTraffic sums the request and error counts of all ingress hosts for a version on trial.
+// newVersionTraffic counts the requests and errors of a version that is being rolled out, summed over all ingress hosts.
 type newVersionTraffic struct {
 	requests, errors uint64
 
 	// The fields below ignore ingress hosts that are down or whose counts have timed out.
 	counted    time.Duration // the shortest period over which any ingress host has counted requests
-	age        time.Duration // the age of the oldest counts
+	age        time.Duration // time since the least recent update of any ingress host's request counts
 	silentHost string        // an ingress host whose counts for this rollout are missing or stale
 }
 
@@ -53,8 +53,8 @@ func (v *meshView) newVersionTrafficOf(a *appPlan) *newVersionTraffic {
 	return t
 }
 
-// tooManyErrors reports whether the version has failed by max_error_rate. With few requests, the version fails only at
-// the update's deadline.
+// tooManyErrors reports whether the rollout must fail because the new version's error rate exceeds max_error_rate. If there
+// are too few requests to judge, it fails only at the update's deadline.
 func (a *appPlan) tooManyErrors() bool {
 	t := a.traffic
 	return a.exceedsErrorRate() && (t.requests >= minRequests && t.errors >= minErrors || t.counted >= a.deadline && t.counted != math.MaxInt64)
@@ -82,7 +82,8 @@ func (a *appPlan) passedErrorRateCheck(readyFor time.Duration) bool {
 	return t == nil || !a.exceedsErrorRate() && min(t.counted, readyFor-t.age) >= max(a.healthyFor, minCountedTime)
 }
 
-// trafficWaitText returns a suffix for the status that names the request counts which the update waits for, or "".
+// trafficWaitText returns a suffix for the app's status if the rollout needs more traffic data to judge the error rate.
+// Otherwise it returns "".
 func (a *appPlan) trafficWaitText() string {
 	if a.exceedsErrorRate() {
 		return "; waits for more requests, because too many of the first have failed"

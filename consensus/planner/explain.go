@@ -4,7 +4,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Verdict is the scheduler's judgement of one host for one copy.
+// Verdict says whether one host can run a given copy, and why not.
 type Verdict struct {
 	Host  string `json:"host"`
 	Fits  bool   `json:"fits"`

@@ -51,8 +51,8 @@ func (c *copyPlan) failedHosts() []string {
 // budgetWhy is the reason shown for a copy whose move waits for a token of the action budget.
 const budgetWhy = "the mesh's budget of automatic actions is spent for now"
 
-// mayMoveFailingCopies reports whether the action budget allows moving failing copies off a host. One
-// decision charges for at most one host.
+// mayMoveFailingCopies reports whether the budget of automatic actions allows moving failing copies off a host. Each host
+// costs one token, however many copies leave it. A planning pass spends at most one token.
 func (p *movePlanner) mayMoveFailingCopies(host string) bool {
 	if p.view.state.GaveUpOn(host, p.view.obs.Repaid) {
 		return true

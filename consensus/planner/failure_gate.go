@@ -8,12 +8,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// failureGate is the state of the failure gate (S9), which stops automatic moves. When many hosts look unhealthy at
-// once, the fault is more likely the observer's, so lost hosts keep their copies.
+// failureGate is a circuit breaker that pauses automatic moves when many hosts look unhealthy at once. The fault is then
+// more likely the observer's, so lost hosts keep their copies. The docs call this the failure gate (S9).
 type failureGate struct {
 	shut    bool
-	calm    bool // so few hosts are unhealthy that the gate opens after gateOpenDelay
-	mayShut bool // the gate is open, but would shut if the hosts with late reports proved unhealthy
+	calm    bool // enough hosts are healthy for paused moves to resume after gateOpenDelay
+	mayShut bool // not yet a mass failure, but it would be one if the late-reporting hosts are down
 }
 
 func newFailureGate(view *meshView) *failureGate {
@@ -28,8 +28,8 @@ func newFailureGate(view *meshView) *failureGate {
 
 	g := &failureGate{}
 	g.shut, g.calm = evaluateFailureGate(len(view.hosts), unhealthy, view.obs)
-	// Hosts that fail together are not detected at the same instant. Hosts with late reports do not shut the gate yet. But
-	// if their failure would shut it, moves wait until those hosts prove healthy or unhealthy.
+	// Hosts that fail together are not detected at the same instant. If the hosts with overdue reports would make this a
+	// mass failure, delay moves until their health is known.
 	g.mayShut = !g.shut && (unhealthy+late)*10 > max(10, len(view.hosts)*3)
 	return g
 }
@@ -39,7 +39,7 @@ func (g *failureGate) blocksMoves() bool { return g.shut || g.mayShut }
 
 func (h *hostPlan) isUnhealthy() bool { return Unhealthy(h.obs) }
 
-// Unhealthy reports whether a host counts toward the failure gate.
+// Unhealthy reports whether a host is down in gossip or has missed its report. Too many such hosts pause automatic moves.
 func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= topology.MissedReport }
 
 // Present reports whether a host has reported to this leader, and either gossip or its reports say
@@ -48,20 +48,22 @@ func Present(o topology.HostObs) bool {
 	return o.Reported && (o.Alive || o.ReportAge < topology.MissedReport)
 }
 
-// Calm reports whether few enough hosts are unhealthy for the failure gate to open.
+// Calm reports whether enough hosts are healthy to resume automatic moves after a mass failure. At most 20% may be
+// unhealthy, and one unhealthy host is always tolerated.
 func Calm(hosts, unhealthy int) bool { return unhealthy*10 <= max(10, hosts*2) }
 
-// evaluateFailureGate reports whether the failure gate is shut, and whether so few hosts are unhealthy that it opens after
-// gateOpenDelay.
+// evaluateFailureGate decides whether a mass failure pauses automatic moves. The pause begins when more than 30% of the
+// hosts, and more than one, are unhealthy. It ends once enough hosts have been healthy for gateOpenDelay. The second result
+// reports whether enough are healthy right now.
 func evaluateFailureGate(hosts, unhealthy int, obs topology.Observations) (shut, calm bool) {
 	calm = Calm(hosts, unhealthy)
 	opens := calm && obs.CalmFor >= gateOpenDelay
 	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, calm
 }
 
-// Gate reports whether the failure gate is shut, and whether few enough hosts are unhealthy for it to open (calm). Followers
-// call it, so that a new leader knows how long the mesh has been calm. Followers get no host reports, so unlike Decide it
-// reads only Alive, GateShut and CalmFor.
+// Gate reports whether a mass failure pauses automatic moves, and whether enough hosts are healthy now for the pause to end
+// after a delay. Followers call it, so that a new leader knows how much of that delay has passed. They get no host reports,
+// so it judges hosts by gossip alone.
 func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
 	hosts, unhealthy := 0, 0
 	for e := range s.EachHost() {
@@ -73,12 +75,13 @@ func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
 	return evaluateFailureGate(hosts, unhealthy, obs)
 }
 
-// HostGate evaluates the failure gate from host counts alone, for a host that does not have the mesh's state.
+// HostGate decides from host counts alone whether a mass failure pauses automatic moves. It is for hosts that do not have
+// the Raft state.
 func HostGate(hosts, unhealthy int, shutBefore bool, calmFor time.Duration) (shut, calm bool) {
 	return evaluateFailureGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
 }
 
-// The reasons shown for a copy that the failure gate keeps in place.
+// The reasons shown for a copy that cannot move because too many hosts are, or just were, unhealthy.
 const (
 	gateWhy = "too many hosts look unhealthy to believe it"
 	calmWhy = "too many hosts looked unhealthy a moment ago; the failure gate opens after two calm minutes (ganglion mesh shows the time left)"
@@ -91,15 +94,16 @@ func (g *failureGate) reason() string {
 	return gateWhy
 }
 
-// recordBlockedByFailureGate records that the failure gate keeps copies on a lost host.
+// recordBlockedByFailureGate records that a lost host's copies are not rescheduled, because too many hosts seem to have
+// failed at once.
 func (d *draft) recordBlockedByFailureGate(lost *hostPlan, copies ...*copyPlan) {
-	if d.gate.shut { // record no reason for each copy while the gate is undecided (mayShut), which is brief
+	if d.gate.shut { // give each copy a reason only if the mass failure is confirmed, not just suspected
 		for _, c := range copies {
 			d.recordReplacementWithheld(c, d.gate.reason())
 		}
 	}
 
-	// Only the first reason of a decision is kept.
+	// The decision has one summary of why failover is blocked. Keep it if it is already set.
 	if d.out.Held != "" {
 		return
 	}

@@ -36,7 +36,8 @@ type placementNeed struct {
 	unknownFeatures map[featureCacheKey]string // cached results of featureUnsupportedBy
 }
 
-// featureCacheKey is the cache key of featureUnsupportedBy: the inputs that differ between hosts or calls for one copy.
+// featureCacheKey is the key under which featureUnsupportedBy caches its result. Each copy has its own cache, so the key
+// need not include the spec.
 type featureCacheKey struct {
 	levelsBehind uint
 	hasHome      bool
@@ -62,8 +63,8 @@ func (a *appPlan) placementNeedFor(key topology.CopyKey, version string, current
 	return n
 }
 
-// featureUnsupportedBy names a feature of the copy that the host's older agent would ignore, or returns "". The result is
-// cached for all hosts at one feature level, because HasLiteral encodes the whole spec.
+// featureUnsupportedBy names a feature in the copy's spec that the host's older agent would ignore, or returns "". The check
+// serializes the whole spec, which is slow. Hosts with the same feature level therefore share a cached result.
 func (n *placementNeed) featureUnsupportedBy(h *hostPlan) string {
 	if h.obs.LevelsBehind == 0 {
 		return ""
@@ -74,7 +75,9 @@ func (n *placementNeed) featureUnsupportedBy(h *hostPlan) string {
 	if !ok {
 		spec := n.spec
 		if spec.Volumes = n.app.Spec.Volumes; key.hasHome {
-			spec.Volumes = nil // ignore volume features, so that a copy can stay with its existing data
+			// The copy already has data. Do not check its volume settings, so that an older agent cannot keep it from
+			// running where that data is.
+			spec.Volumes = nil
 		}
 		name = h.obs.UnknownFeature(spec)
 		if n.unknownFeatures == nil {
@@ -208,9 +211,9 @@ func (h *hostPlan) mountRefusal(n *placementNeed) string {
 	return h.obs.Paths.Refuses(h.Name, n.spec.Mounts).Text
 }
 
-// deviceRefusal returns why a host cannot give a copy its devices, or "". A host with an agent of an earlier release is
-// assumed to have every device. A host that already runs the app is not ruled out because its report on a device is
-// late.
+// deviceRefusal returns why a host cannot give a copy its devices, or "". A host must normally have reported that each
+// device exists. If it already runs the app, it is accepted while that report is pending. A host with an older agent is
+// assumed to have every device.
 func (h *hostPlan) deviceRefusal(n *placementNeed) string {
 	if h.obs.Paths == nil || h.obs.LevelsBehind > 0 {
 		return ""
@@ -265,8 +268,9 @@ func (h *hostPlan) accepts(n *placementNeed) bool {
 	return h.hasCapacityFor(n)
 }
 
-// hasCapacityFor reports whether a host has the capacity for the copy, whatever the host's state. For a copy in a group of
-// co-located apps, only the group's host qualifies. That keeps a rollout from updating the copy in place on any other host.
+// hasCapacityFor reports whether a host has the capacity for the copy, whatever the host's health. If the app must run
+// together with others, only their shared host qualifies. Rollouts use this check for in-place updates, and must not keep
+// such a copy on the wrong host.
 func (h *hostPlan) hasCapacityFor(n *placementNeed) bool {
 	if !n.groupAllows(h) {
 		return false
@@ -334,7 +338,7 @@ func (sc *scheduler) refusal(n *placementNeed) string {
 	return "no host will do: " + sc.whyOtherHostsRefuse(n, nil)
 }
 
-// currentHostRefusal returns why a copy's current host does not meet the requirements n.
+// currentHostRefusal returns why a copy's current host does not meet the given requirements.
 func currentHostRefusal(a *appPlan, c *copyPlan, n *placementNeed) string {
 	c.host.release(a, c.Placement)
 	why := c.host.refusal(n)
@@ -342,13 +346,13 @@ func currentHostRefusal(a *appPlan, c *copyPlan, n *placementNeed) string {
 	return cmp.Or(why, "it does not fit")
 }
 
-// whyOtherHostsRefuse summarizes why the hosts refuse a copy. It leaves out own, the copy's current host, which may be nil.
+// whyOtherHostsRefuse summarizes why the hosts refuse a copy. It leaves out the copy's current host, which may be nil.
 func (sc *scheduler) whyOtherHostsRefuse(n *placementNeed, own *hostPlan) string {
 	return sc.summarizeRefusals(own, func(h *hostPlan) string { return h.refusal(n) })
 }
 
-// summarizeRefusals counts the hosts by their reason for refusing, and formats the counts as one phrase. It skips the host
-// given as own.
+// summarizeRefusals counts the hosts by their reason for refusing, and formats the counts as one phrase. It leaves out the
+// current host, if one is given.
 func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) string) string {
 	var order []string
 	times, asked := map[string]int{}, 0
@@ -387,7 +391,8 @@ func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) st
 	return b.String()
 }
 
-// singleHostRefusalText turns a filter's explanation into a sentence about the only host, or the only other host.
+// singleHostRefusalText words a refusal when there is just one candidate host. For example, it turns "down" into "the only
+// host is down".
 func singleHostRefusalText(why string, other bool) string {
 	subject := "the only host"
 	if other {
@@ -414,7 +419,7 @@ func formatBytes(n int64) string {
 	return strconv.FormatInt(n, 10) + "B"
 }
 
-// imageRefusal returns why a host cannot run the image of run, or "".
+// imageRefusal returns why a host cannot run an app's container image, or "".
 func imageRefusal(run intent.Run, h topology.HostObs) string {
 	switch _, has := run.Layers[h.ImageArch]; {
 	case run.Image == "":

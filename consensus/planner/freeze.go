@@ -9,8 +9,8 @@ import (
 // frozenWhy is the reason shown for a change that a freeze blocks.
 const frozenWhy = "frozen: ganglion thaw lets it go on"
 
-// mayContinueChange reports whether an app's change may continue. A freeze allows restarts and first
-// placements, but no change of version.
+// mayContinueChange reports whether an app's rollout may continue. A freeze allows restarts and first placements, but no
+// change of version.
 func (a *appPlan) mayContinueChange() bool {
 	if a.awaitedJob != nil {
 		return false

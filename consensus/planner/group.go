@@ -9,17 +9,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// groupPlan is a group of apps that must run on one host, its site. The scheduler offers their copies no other host,
-// so only groupPlanner can move them.
+// groupPlan is a group of apps that must run on the same host. Normal scheduling keeps their copies on that host. Only
+// groupPlanner moves them, all together.
 type groupPlan struct {
 	*topology.Group
 	apps  []*appPlan
 	homes []topology.AppHome
 	moves []topology.AppTransfer
-	// site is the host of the group's data, or else of its copies. It is nil while the group has neither, and if the
+	// currentHost is the host of the group's data, or else of its copies. It is nil while the group has neither, and if the
 	// host of its data was removed.
 	site *hostPlan
-	goal *hostPlan // the host to which a user moves a group without data
+	goal *hostPlan // the destination that a user asked for; set only if the apps have no data
 
 	to          *hostPlan // the host to which the group is moving
 	waitReason  string    // the current step of the move, or why a due move cannot begin
@@ -30,7 +30,8 @@ type groupPlan struct {
 	holders []string               // the hosts of the group's mirrors; see mirrorPlanner.groupMirrorHosts
 }
 
-// groupFit caches why a host refuses a group, with the host's resource use at that time.
+// groupFit caches why a group of co-located apps does not fit on a host. It stays valid while the host's resource use
+// matches the stored values.
 type groupFit struct {
 	copies int
 	cpu    float64
@@ -38,7 +39,7 @@ type groupFit struct {
 	why    string
 }
 
-// findGroups links each app to its group, and finds the host (site) of each group.
+// findGroups collects the apps that must share a host into groups, and finds each group's current host.
 func (v *meshView) findGroups() {
 	plans := map[*topology.Group]*groupPlan{}
 	for _, a := range v.apps {
@@ -129,7 +130,8 @@ func (a *appPlan) isGroupMoving() bool {
 	return a.group != nil && (a.group.to != nil || len(a.group.moves) > 0)
 }
 
-// isAwayFromGroup reports whether a copy is not on the host of its group, as happens after its app has joined the group.
+// isAwayFromGroup reports whether a copy runs on a different host from the apps that it must be co-located with. This
+// happens when the requirement is added to a running app.
 func (c *copyPlan) isAwayFromGroup() bool {
 	g := c.app.group
 	return g != nil && g.site != nil && g.site != c.host
@@ -219,8 +221,8 @@ func (a *appPlan) copiesToPlace() []int {
 	return nil
 }
 
-// placementNeedForGroupMove returns the requirements of a member's copy, without the ties to its current host, for a move of the whole
-// group.
+// placementNeedForGroupMove returns a copy's requirements for a new host, when its app moves together with its co-located
+// apps. It drops the constraints that pin the copy to one host, such as the location of its data.
 func (a *appPlan) placementNeedForGroupMove(number int, version string, currentPorts map[string]int) *placementNeed {
 	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
 	n.group, n.home, n.goal, n.moving = nil, nil, "", true
@@ -307,7 +309,7 @@ func (sc *scheduler) groupStayReason(g *groupPlan) string {
 	return sc.whyOtherHostsRefuseGroup(g)
 }
 
-// mayFitSoon reports whether a host that refuses a group may take it shortly.
+// mayFitSoon reports whether the co-located apps may shortly fit on a host that cannot take them now.
 func (g *groupPlan) mayFitSoon(h *hostPlan) bool {
 	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.placementNeedForGroupMove(0, a.Version, nil)) })
 }

@@ -47,8 +47,8 @@ func (p *groupPlanner) moveWithoutData(g *groupPlan) {
 	}
 }
 
-// leaveReason returns why a group must leave its host in a move that transfers no data, or "". The result to is the required
-// destination, or nil if any host will do.
+// leaveReason returns why a group of co-located apps must leave its host, or "" if it can stay. It considers only moves that
+// transfer no data. The target is nil if any host will do.
 func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
 	site := g.site
 	switch {
@@ -74,7 +74,8 @@ func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
 		}
 	}
 
-	// A new group that is spread over several hosts may fit on none of them.
+	// Apps that have only just been told to share a host may still run on several. If none of those hosts can take them all,
+	// move them to one that can.
 	if slices.ContainsFunc(g.copies(), (*copyPlan).isAwayFromGroup) && g.refusal(site) != "" {
 		if to = p.scheduler.bestOtherHost(g); to != nil && g.refusal(to) == "" {
 			return "none of its hosts takes its whole group", to
@@ -100,8 +101,8 @@ func (p *groupPlanner) hostLossMoveReason(g *groupPlan) string {
 	return "host " + g.site.Name + " is lost"
 }
 
-// isHostLost reports whether a host counts as lost for all members of a group. If a dead host is not lost yet, it requests a
-// decision for the end of the grace period.
+// isHostLost reports whether a host has been down for longer than the grace period of every app in the group. If a grace
+// period is still running, it schedules the planner to run again when that period ends.
 func (p *groupPlanner) isHostLost(g *groupPlan, h *hostPlan) bool {
 	if h.obs.Alive {
 		return false
@@ -169,8 +170,8 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 	return stopped && !p.hasOrphans(g)
 }
 
-// blockedByMinReady reports whether update.min_ready of a member forbids stopping the group, and records why. A recovery is a
-// repair, and is never blocked.
+// blockedByMinReady reports whether stopping the co-located apps would violate the update.min_ready setting of any of them,
+// and records why. A move that restores lost data is never blocked.
 func (p *groupPlanner) blockedByMinReady(g *groupPlan) bool {
 	if len(g.moves) > 0 && g.templateTransfer().Recovers() {
 		return false
@@ -185,8 +186,8 @@ func (p *groupPlanner) blockedByMinReady(g *groupPlan) bool {
 	return false
 }
 
-// endRun records the end of a job's run, if its host reports the end or the run may not be retried. It reports whether
-// the run has ended.
+// endRun records the outcome of a job's run if it is over, and reports whether it is. Normally the host reports the outcome.
+// If the host is lost and the job must not be retried, the run is recorded as failed.
 func (p *groupPlanner) endRun(c *copyPlan, lost bool) bool {
 	a := c.app
 	if p.jobs.recordRunEnd(a, c) {
@@ -200,8 +201,8 @@ func (p *groupPlanner) endRun(c *copyPlan, lost bool) bool {
 	return lost && a.Spec.Restart.Never
 }
 
-// hasOrphans reports whether a removed copy of a member may still run. A copy of a deleted app on the group's host
-// counts too, because that app may have been a member and may still write.
+// hasOrphans reports whether any app in the group may still have a process running for a copy that was removed. Processes of
+// deleted apps on the group's host count too, because they may still write to the group's volumes.
 func (p *groupPlanner) hasOrphans(g *groupPlan) bool {
 	for key, hosts := range p.view.orphans { // order does not matter
 		member := g.member(key.App) != nil
@@ -213,8 +214,8 @@ func (p *groupPlanner) hasOrphans(g *groupPlan) bool {
 	return false
 }
 
-// placeOnTarget places all copies of a stopped group on the destination host g.to, and records that host as the location of
-// their data.
+// placeOnTarget places all copies of a stopped group on the destination host, and records that host as the location of their
+// data.
 func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 	transfers, placed := map[topology.CopyKey]uint64{}, map[topology.CopyKey]bool{}
 	for _, x := range g.moves {
@@ -248,8 +249,8 @@ func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 	g.site = g.to
 }
 
-// moveWithData advances the move of a group with its data. First a transfer copies each member's data while the copies still
-// run. Then all copies stop, and a final pass copies the last writes. It returns a reason if the move must be aborted.
+// moveWithData advances the move of co-located apps and their data. An initial sync transfers the data while the apps still
+// run. Then they all stop, and a final sync transfers the last writes. It returns a reason if the move must be aborted.
 func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 	to := p.view.byName[g.moves[0].To]
 	g.to, g.waitReason = to, "copies its data"
@@ -260,7 +261,7 @@ func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 		return why
 	}
 
-	// The copies keep running until the first copy pass has finished for the data of all members.
+	// Keep the apps running until the initial sync of all their data has finished.
 	if !p.beginMissingTransfers(g) {
 		return ""
 	}
@@ -276,7 +277,7 @@ func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 		return ""
 	}
 
-	// All copies have stopped, so the final passes can copy the last writes.
+	// All apps have stopped, so the final sync can transfer their last writes.
 	done := true
 	for _, x := range g.moves {
 		if x.Empty || x.Recovers() {
@@ -359,8 +360,8 @@ func (g *groupPlan) mayStartElsewhere() bool {
 	return g.mayRestartWithoutData() || slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.Spec.BeginsFromMirror() })
 }
 
-// recoveryRefusal returns why a host would refuse a group with its data, or "". The group's current host accepts it if
-// that host is alive.
+// recoveryRefusal returns why the co-located apps and their data cannot be moved or restored to a host, or "". The capacity
+// check is skipped if they already run on that host and it is alive.
 func (g *groupPlan) recoveryRefusal(to *hostPlan) string {
 	switch {
 	case !to.supportsMirrors():
@@ -397,9 +398,9 @@ func (p *groupPlanner) beginMissingTransfers(g *groupPlan) (complete bool) {
 	return complete
 }
 
-// recoverySource chooses the data source for a group member that must follow another member's recovery to a new host. It
-// prefers the host that has the member's data, then its newest mirror, then an empty start if that is allowed. If there is
-// no source, it returns the reason.
+// recoverySource chooses where an app gets its data when it has to move because a co-located app is being restored on a new
+// host. The first choice is the original data, then the newest mirror, then empty volumes if the app allows that. If there
+// is no source, it returns the reason.
 func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.MoveCopy, why string) {
 	holder, newest := v.newestMirror(a, h)
 	switch {
@@ -432,12 +433,14 @@ func (v *meshView) groupRecoveryBlocker(g *groupPlan, recovered topology.CopyKey
 
 func (v *meshView) noRecoverySourceReason(h topology.AppHome, why, to string) string {
 	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
-	r.Stranded = false // do not suggest --restore, which applies to the whole group
+	// Clearing this flag removes --restore from the suggested fixes. That option would affect all co-located apps, not just
+	// this one.
+	r.Stranded = false
 	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 
-// RecoveryWaits returns why the recovery c, as prepared by Recovery, would wait for the data of another app in the copy's
-// group. It returns "" if there would be no such wait.
+// RecoveryWaits checks a planned restore of a copy on another host. Co-located apps must move there too, so the restore has
+// to wait if their data is unavailable. It returns the reason for that wait, or "".
 func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.MoveCopy) string {
 	if s.Group(c.App) == nil {
 		return ""
@@ -451,13 +454,14 @@ func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.Move
 	return ""
 }
 
-// groupMayFailOver reports whether the whole group can move along when the app a fails over to its mirror automatically.
-// Members that may start without their data do so only as part of that failover.
+// groupMayFailOver reports whether an app's co-located apps can move with it when it fails over to its mirror automatically.
+// None of them may be frozen. Each needs a source for its data, or permission to start with empty volumes.
 func (v *meshView) groupMayFailOver(g *groupPlan, a *appPlan) bool {
 	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }) && v.groupRecoveryBlocker(g, topology.CopyKey{App: a.Spec.Name}, "") == ""
 }
 
-// groupStatus returns the status of each group. decided is the view after a decision.
+// groupStatus returns the status of each group of co-located apps. The current view supplies their locations. The view after
+// a planning pass supplies pending moves and the reasons for waiting.
 func groupStatus(decided, view *meshView) map[*topology.Group]*topology.GroupStatus {
 	list := map[*topology.Group]*topology.GroupStatus{}
 	for i, g := range view.groups {

@@ -10,7 +10,7 @@ import (
 // insert the size of the data.
 const hasDataText = "which has its data"
 
-// homeHost returns the host that has the data of h, or nil if it was removed from the mesh.
+// homeHost returns the host that stores a copy's data, or nil if it was removed from the mesh.
 func (v *meshView) homeHost(h *topology.Home) *hostPlan {
 	if host := v.byName[h.Host]; host != nil && h.IsOn(host.Host) {
 		return host
@@ -45,8 +45,8 @@ func (sc *scheduler) allowEmptyStartIfHostLost(n *placementNeed) {
 	}
 }
 
-// dataWaitReason returns why a copy waits for the host that has its data. The text has no
-// changing numbers, because every new text emits an event.
+// dataWaitReason returns why a copy waits for the host that has its data. The leader emits an event whenever this message
+// changes, so it must not contain values such as an elapsed time.
 func (sc *scheduler) dataWaitReason(n *placementNeed) string {
 	h := sc.view.homeHost(n.home)
 	switch {
@@ -60,7 +60,8 @@ func (sc *scheduler) dataWaitReason(n *placementNeed) string {
 	return fmt.Sprintf("needs %s, %s; that host is ruled out: %s", h.Name, hasDataText, h.refusal(n))
 }
 
-// dataLeftBehind reports whether o places a copy on a host that lacks its data, and returns the host that has the data.
+// dataLeftBehind reports whether a placement change puts a copy on a host that lacks its data. If so, it returns the host
+// that has the data.
 func (v *meshView) dataLeftBehind(o placementOp) (host string, leaves bool) {
 	if o.put == nil {
 		return "", false
@@ -102,7 +103,7 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 	switch {
 	case a.isHostLost(to):
 		return "host " + x.To + " is lost"
-	case x.Final && !c.Stopped: // the final pass would miss the copy's new writes
+	case x.Final && !c.Stopped: // the copy was restarted, so the final data sync would miss its new writes
 		return "it was started on " + x.From + " during the move"
 	case !to.reporting || to.obs.Suspect:
 		return ""
@@ -118,7 +119,8 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return "host " + x.To + " is ruled out: " + why
 	}
 
-	// The copy stops after the first pass. It moves once the final pass has copied its last writes.
+	// A move has four steps: sync the data while the app runs, stop the app, sync the remaining writes, and start it on the
+	// new host.
 	switch {
 	case lost && x.Empty && !c.mayRunUnderLease():
 	case !c.Stopped:
@@ -130,7 +132,8 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return ""
 	case !ready && x.Final && got.Why != "" && c.host.reporting:
 		return got.Why
-	case !ready && !x.Final && c.Leaving == "": // mark a user-stopped copy as leaving, so that it cannot be started in the final pass
+	// A user has already stopped the copy. Mark it as moving, so that it cannot be restarted during the final data sync.
+	case !ready && !x.Final && c.Leaving == "":
 		p.markLeaving(a, c, x)
 		return ""
 	case !ready && !x.Final:
@@ -155,13 +158,13 @@ func (a *appPlan) lacksData(n int) bool {
 	return h.Checkpoint.Missing != ""
 }
 
-// mayRunUnderLease reports whether a singleton's copy may still run under its lease.
+// mayRunUnderLease reports whether a singleton's copy could still be running, because its lease has not ended.
 func (c *copyPlan) mayRunUnderLease() bool {
 	return c.app.Spec.Singleton && !c.isStoppedByUser() && c.app.lease.live
 }
 
-// stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not delay a user's move of a
-// single copy, unless update.min_ready requires it.
+// stopCopy stops a copy for its final data sync, unless update.min_ready or update.parallel makes it wait. If the move is
+// part of a drain, it also waits until enough of the other copies are healthy.
 func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
 	if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || x.Paced && c.mustWaitForSecondaries(p.view.isTransferring) {
 		return

@@ -42,7 +42,7 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 		d.Client = a.losesNothingIfEmptied(h)
 		d.Returns = sb.view.dataBeforeFailedDumpLoad(a, h).ID != ""
 
-		// Add the effects of the data's condition to the reason in the copy's status.
+		// If the data is missing, unreachable or being moved, explain that in the copy's status message.
 		for i, cs := range st.Copies {
 			if cs.ID != d.Copy {
 				continue
@@ -56,7 +56,9 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 				st.Copies[i].Why += hint
 				st.Copies[i].DataWait = addDataDetails(d, sb.scheduler.dataWaitReason(a.placementNeedFor(key, a.Version, nil)), sb.view.obs.Now) + hint
 			}
-			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // replace the host's advice, which cannot mention data kept on other hosts
+			// The host's error message ends with suggested fixes. Replace them, because only the leader knows which other
+			// hosts have data to restore from.
+			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed {
 				st.Copies[i].Why = cause + sb.view.dataLossRemedies(a, h, h.Host).String()
 			}
 			if c := a.copyByNumber(h.N); c != nil && c.obs.LoadFailed && !d.Returns {
@@ -77,7 +79,7 @@ func (sb *statusBuilder) awaitsDataHost(a *appPlan, h topology.Home, cs topology
 	if home := sb.view.homeHost(&h); home != nil && home.obs.Alive || a.Stopped || a.BeginsWithout(h) {
 		return false
 	}
-	if _, moves := sb.view.state.Transfer(a.copyKey(h)); moves && a.lease.live { // the status then names the lease as the reason, not the data's host
+	if _, moves := sb.view.state.Transfer(a.copyKey(h)); moves && a.lease.live { // the copy is already being moved, and waits for its lease rather than for the host
 		return false
 	}
 	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost
@@ -136,8 +138,8 @@ func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, 
 	return ""
 }
 
-// placementNeedForMove returns what a copy requires of a host that it moves to. Neither the host that has its data nor an earlier
-// destination restricts the choice.
+// placementNeedForMove returns a copy's requirements for the host that it moves to. It ignores where the copy's data is now,
+// and any destination that was requested before.
 func (a *appPlan) placementNeedForMove(c *copyPlan) *placementNeed {
 	n := a.placementNeedFor(c.Key(), c.Version, c.Ports)
 	n.home, n.goal, n.moving = nil, "", true
@@ -145,14 +147,14 @@ func (a *appPlan) placementNeedForMove(c *copyPlan) *placementNeed {
 }
 
 // Evacuation chooses new hosts for the copies that have their data on the given host, and explains why some must stay. It
-// chooses no destination that would end up with so many copies of an app that its loss breaks the app's quorum.
+// never concentrates an app's copies so much that one host failure would break the app's quorum.
 func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := newMeshView(s, obs)
 	return (&scheduler{view, newFailureGate(view)}).evacuate(view.byName[host], false)
 }
 
-// evacuate chooses new hosts for the copies that have their data on the host own; see Evacuation. If mayCrowd is true, a
-// destination may get so many copies of an app that its loss would break the app's quorum.
+// evacuate chooses new hosts for the copies that have their data on the source host. Unless allowQuorumRisk is set, it
+// avoids moves after which one host failure would break an app's quorum.
 func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := sc.view
 
@@ -174,7 +176,7 @@ func (sc *scheduler) evacuate(own *hostPlan, mayCrowd bool) (moves []topology.Mo
 		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
 	}
 
-	// Outside of groups, choose a destination for each copy separately.
+	// The remaining apps need not share a host, so choose a destination for each copy separately.
 	for _, a := range view.apps {
 		if !a.KeepsData() || a.Spec.PerHost || a.group != nil || own == nil {
 			continue
@@ -216,8 +218,8 @@ func addDataDetails(d topology.CopyData, why string, now time.Time) string {
 	return strings.Replace(why, hasDataText, hasDataText+" ("+text+")", 1)
 }
 
-// dataUsage returns the size of a copy's data and the time of its last write. If the host has
-// not reported them to this leader, they come from the checkpoint.
+// dataUsage returns the size of a copy's data and the time of its last write. If the host has not reported them to this
+// leader, it uses the values last saved in the Raft state.
 func dataUsage(h *hostPlan, key topology.CopyKey, c topology.Checkpoint) (int64, time.Time) {
 	if h != nil {
 		if o := h.obs.Copies[key]; o.DataBytes != 0 || !o.DataWritten.IsZero() {

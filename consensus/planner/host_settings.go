@@ -13,11 +13,12 @@ type SettingsDecision struct {
 	Waits map[string]string      // why each host that has yet to apply its changed settings is waiting
 }
 
-// RollSettings decides which host applies its changed settings (its host blocks) next. Applying them restarts the host's
-// agent, so hosts take turns: the leader after the other hosts, and workers last. If a host does not come back, its turn
-// never ends, which protects the remaining hosts. Workers are not trusted, so a worker's turn blocks only other workers.
+// RollSettings decides which host applies its changed agent settings next. That restarts the agent, so hosts go one at a
+// time: first the followers, then the leader, then the workers. If a host does not come back, the rollout stops there, so
+// that bad settings cannot spread. Workers are not trusted, so a stuck worker blocks only other workers.
 //
-// The function voters supplies Observations.Voters. It is called only while some host's settings are due or being applied.
+// The callback returns the Raft voters and whether each is responsive. It is called only while some host's settings are
+// pending or being applied.
 func RollSettings(s *topology.State, obs topology.Observations, voters func() map[string]bool) (d SettingsDecision) {
 	turn := topology.SettingsTurn(s)
 	var due []string
@@ -38,7 +39,9 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 	// A host's turn to apply its settings ends once its agent has restarted.
 	if h := view.byName[turn]; h != nil {
 		dueAgain, why := slices.Contains(due, turn), view.restartPendingReason(h)
-		if obs.Settled && (why == "" || dueAgain && !h.reporting) { // a silent host gets newer settings at once, because they may bring it back
+		// If the host has not come back and its settings were changed again, assign the new ones without waiting. They may
+		// fix the problem.
+		if obs.Settled && (why == "" || dueAgain && !h.reporting) {
 			d.Give = &topology.GiveSettings{Host: turn, Done: why == ""}
 		}
 		d.Waits[turn] = cmp.Or(why, "it is done")

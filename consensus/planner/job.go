@@ -26,8 +26,9 @@ type jobPlanner struct {
 	lostHosts  *lostHostPlanner
 }
 
-// watchRun records the end of the current run, moves it off a lost host, and finishes its
-// move. It also removes the placements of earlier runs from draining hosts.
+// watchRun supervises a job's current run. If the run has finished, it records the outcome. Otherwise it reschedules the run
+// if its host is lost, or continues a move that is under way. It also removes the placements of earlier runs from draining
+// hosts.
 func (p *jobPlanner) watchRun(a *appPlan) {
 	for _, c := range a.allCopies() {
 		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && !c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive) {
@@ -87,8 +88,8 @@ func (p *jobPlanner) unixNow() int64 {
 	return p.view.obs.Now.Unix()
 }
 
-// finishRunMove places a run's copy on a new host once it has stopped on the host that it had to leave. The copy
-// restarts on the old host if the reason to leave is gone or no other host takes it.
+// finishRunMove continues the move of a job that was told to leave its host. Once the job has stopped there, it starts on a
+// new host. If the move has become unnecessary or impossible, the job restarts where it was.
 func (p *jobPlanner) finishRunMove(a *appPlan, c *copyPlan) {
 	switch {
 	case c.Leaving == "" || c.changed || !c.host.reporting || p.draft.isFull():
@@ -114,7 +115,7 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 	}
 
 	if ended := slices.ContainsFunc(p.draft.runs, func(r topology.RunRecord) bool { return r.App == a.Spec.Name }); ended || p.beginIfDue(a) {
-		return // the next decision will see the recorded run
+		return // continue in the next planning pass, once the run's record is committed
 	}
 	if !a.Job.Active() {
 		return
@@ -205,8 +206,7 @@ func (p *jobPlanner) beginScheduledRun(a *appPlan, r topology.RunRecord) bool {
 	sched, now := a.Schedule(), p.view.obs.Now
 	r.Schedule = a.Spec.Schedule
 	if a.Job.Schedule != a.Spec.Schedule {
-		// Due times count only from the moment when the planner first sees the schedule, or sees it again after the job was
-		// stopped.
+		// The schedule is new, has changed, or resumes after a stop. Start it from now, and do not catch up on earlier runs.
 		r.From = now.Unix()
 		if a.Job.Schedule == "" {
 			r.From = max(r.From, a.Job.From)
@@ -231,10 +231,10 @@ func (p *jobPlanner) beginScheduledRun(a *appPlan, r topology.RunRecord) bool {
 		return false
 	}
 	if a.frozen {
-		return false // the run is still due after the thaw
+		return false // automatic actions are frozen; the run stays due until they resume
 	}
 
-	// Of several passed due times, only the last one counts.
+	// If several scheduled runs were missed, start only the most recent one.
 	due := sched.Last(latest(from, now.Add(-maxRunLateness)), now)
 	if due.IsZero() { // a run was due, but too long ago
 		r.From, r.Passed = now.Add(-maxRunLateness).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there", formatTime(next), intent.Duration(maxRunLateness))
@@ -318,8 +318,9 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 	p.draft.add(a, n.placeOn(target, a.Job.Run.Version))
 }
 
-// hasRunStopped reports whether an earlier run counts as stopped: its host reported the stop, its end is recorded, or the
-// host is lost and the app replaces lost copies.
+// hasRunStopped reports whether a job's previous run can be treated as stopped. If its host is reachable, the host must
+// confirm the stop. Otherwise an earlier report or a recorded outcome is enough. A run on a lost host also counts as
+// stopped, provided that failover is allowed.
 func (p *jobPlanner) hasRunStopped(a *appPlan, c *copyPlan) bool {
 	last := a.Job.Last
 	switch {

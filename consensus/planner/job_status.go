@@ -19,8 +19,8 @@ func runStatus(r topology.Run) *topology.RunStatus {
 	}
 }
 
-// jobStatus returns the status of a job. One copy is wanted during a run, and none otherwise.
-// The copy of the last run is listed while its host may have the output.
+// jobStatus returns the status of a job. The desired count is one during a run, and zero otherwise. Between runs, the status
+// still lists the last run's copy, so that users can find its logs.
 func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held string) topology.AppStatus {
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Copies: []topology.CopyStatus{}, Last: runStatus(a.Job.Last)}
 	why := ""
@@ -96,7 +96,9 @@ func (a *appPlan) skippedRuns() (n int) {
 	}
 	sched, settled := a.Schedule(), timeFromUnix(jobState.From)
 	if !sched.Next(settled.Add(-time.Second)).Equal(settled) {
-		return 0 // Job.From is not a due time, so it marks a schedule change and not a skipped run
+		// Skipping a run sets Job.From to that run's scheduled time. This value is not on the schedule, so it comes from a
+		// schedule change instead.
+		return 0
 	}
 	for due := sched.Next(timeFromUnix(jobState.Run.Began)); !due.IsZero() && !due.After(settled) && n < maxSkipped; due = sched.Next(due) {
 		n++
@@ -157,9 +159,9 @@ func (a *appPlan) hasPendingRun() bool {
 	return a.RestartAt > a.Job.Run.Index || a.Spec.Once && a.Job.Run.Version != a.Version
 }
 
-// jobState returns a job's state and reason. A one-shot job is steady once it has succeeded. A scheduled job is steady
-// unless its last run failed, or its current run finds no host or has caused due runs to be skipped. unplaced is the reason
-// why the run finds no host.
+// jobState returns a job's state and the reason for it. A one-shot job is steady once it has succeeded. A cron job is
+// normally steady. It is degraded if its last run failed, if no host can run it, or if a run lasts so long that later ones
+// are skipped.
 func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time) (topology.AppState, string) {
 	run, active := a.Job.Run, a.Job.Active()
 	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version || active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version

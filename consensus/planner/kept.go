@@ -52,8 +52,9 @@ func (v *meshView) listKeptData(wanted func(topology.CopyKey) bool) (list []topo
 	return list
 }
 
-// keptDataOf returns the leftover data of copy n that the mesh may offer for a restore. A negative n means all copies. It
-// omits data on dead hosts, and on workers that the app's placement does not name.
+// keptDataOf returns the leftover data from which a copy could be restored. A negative copy number selects all copies. It
+// skips data on dead hosts. Worker hosts are not trusted, so it skips their data too, unless the app's placement rules name
+// that host.
 func (v *meshView) keptDataOf(spec intent.App, n int) []topology.KeptData {
 	list := v.listKeptData(func(key topology.CopyKey) bool { return key.App == spec.Name && (n < 0 || key.N == n) })
 	return slices.DeleteFunc(list, func(k topology.KeptData) bool {
@@ -61,8 +62,8 @@ func (v *meshView) keptDataOf(spec intent.App, n int) []topology.KeptData {
 	})
 }
 
-// bestKeptData returns the newest data in list, preferring data that is related to the copy's current data. The result is
-// zero for an empty list.
+// bestKeptData picks the best leftover data directory to restore a copy from. It takes the newest one, but data known to
+// share no history with the copy's current data is the last choice. The result is zero for an empty list.
 func bestKeptData(list []topology.KeptData) topology.KeptData {
 	if len(list) == 0 {
 		return topology.KeptData{}
@@ -100,7 +101,7 @@ func EarlierData(s *topology.State, obs topology.Observations, in intent.Intents
 	return warnings
 }
 
-// keptSizeText returns the size of kept data, and its age if that is known.
+// keptSizeText formats the size of a leftover data directory, and its age if that is known.
 func keptSizeText(k topology.KeptData, now time.Time) string {
 	if k.Written.IsZero() || now.IsZero() {
 		return topology.DataSize(k.Bytes)
@@ -108,8 +109,8 @@ func keptSizeText(k topology.KeptData, now time.Time) string {
 	return topology.DataSize(k.Bytes) + ", written " + topology.Ago(now.Sub(k.Written))
 }
 
-// dataLossRemedies returns a user's options for starting a copy on the given host when the copy's own data is unavailable,
-// such as a mirror or a backup.
+// dataLossRemedies lists a user's options for starting a copy on the given host when its data is unavailable. They include
+// restoring from a mirror or a backup, and starting empty.
 func (v *meshView) dataLossRemedies(a *appPlan, h topology.Home, host string) topology.Remedies {
 	_, newest := v.newestMirror(a, h)
 	r := topology.Remedies{
@@ -126,8 +127,8 @@ func (v *meshView) dataLossRemedies(a *appPlan, h topology.Home, host string) to
 	return r
 }
 
-// dataLossRemedies returns a user's options for starting a copy whose data is unavailable. Unlike meshView.dataLossRemedies
-// it also suggests a host: the one with the newest mirror, or another that takes the copy.
+// dataLossRemedies lists a user's options for starting a copy whose data is unavailable, and suggests a host to start it on.
+// For a restore from a mirror, it prefers the mirror's own host.
 func (sc *scheduler) dataLossRemedies(a *appPlan, h topology.Home) topology.Remedies {
 	r := sc.view.dataLossRemedies(a, h, "")
 	if holder, _ := sc.view.newestMirror(a, h); r.Rejoins || r.Client {
@@ -138,8 +139,8 @@ func (sc *scheduler) dataLossRemedies(a *appPlan, h topology.Home) topology.Reme
 	return r
 }
 
-// RemediesFor returns a user's options for starting a copy on the given host when the copy's own data is unavailable, such
-// as a mirror or a backup.
+// RemediesFor lists a user's options for starting a copy on the given host when its data is unavailable. They include
+// restoring from a mirror or a backup, and starting empty.
 func RemediesFor(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) topology.Remedies {
 	view := newMeshView(s, obs)
 	a := view.app(key.App)

@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// writesStoppedReport returns since when a copy's data is no longer being written, as reported by the host that has the
-// data. ok is false if there is no such report.
+// writesStoppedReport returns a host's report that a copy has stopped writing to its data. The report includes the time of
+// the stop. It returns false if the host that has the data has reported no such thing.
 func (v *meshView) writesStoppedReport(a *appPlan, h topology.Home) (rest topology.CopyRest, ok bool) {
 	if home := v.homeHost(&h); home != nil && home.reporting && h.Checkpoint.Missing == "" {
 		if i := slices.IndexFunc(home.obs.Rests, func(r topology.CopyRest) bool { return r.Copy == a.copyKey(h) }); i >= 0 {

@@ -15,8 +15,8 @@ type lease struct {
 	live    bool          // the lease is valid, so only the host that holds it may run the copy
 	expired bool          // the lease expired without being released
 	left    time.Duration // the time until a live lease expires
-	// showTimeLeft adds the lease's remaining time to wait messages. Only Status sets it: in a decision, every change of a
-	// message would emit an event.
+	// showTimeLeft adds the lease's remaining time to wait messages. It is set only for status queries. During normal
+	// planning each changed message emits an event, so a countdown would flood the event log.
 	showTimeLeft bool
 }
 
@@ -80,8 +80,8 @@ type leasePlanner struct {
 	moves     *movePlanner
 }
 
-// plan handles a singleton's copy without a lease: its host is lost, released the lease, or
-// never had one.
+// plan grants a new lease to a singleton that lacks one, as soon as that is safe. The old lease may have expired or been
+// released, or there may never have been one.
 func (p *leasePlanner) plan(a *appPlan) {
 	if a.Stopped {
 		return
@@ -99,11 +99,12 @@ func (p *leasePlanner) plan(a *appPlan) {
 	}
 }
 
-// noLeaseNeeded is the result of waitReason for a copy that needs no new lease.
+// noLeaseNeeded is a sentinel result of waitReason. It means that the caller has nothing to grant and nothing to report. Its
+// text is never shown.
 const noLeaseNeeded = "healthy"
 
-// waitReason returns why a copy cannot get a new lease yet. It returns "" if the copy can, and noLeaseNeeded if it
-// needs none.
+// waitReason returns why a copy cannot get a new lease yet, or "" if it can. It returns noLeaseNeeded if the copy has a
+// valid lease, or if the reason has already been recorded.
 func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 	l := &a.lease
 	switch {
@@ -122,10 +123,10 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 		return why
 	case l.expired && a.frozen && !c.host.obs.Alive:
 		p.draft.recordBlockedByFreeze(c)
-		return noLeaseNeeded // recordBlockedByFreeze has already recorded the reason
+		return noLeaseNeeded // the reason was just recorded, so the caller has nothing more to do
 	case l.expired && p.gate.blocksMoves():
 		p.draft.recordBlockedByFailureGate(c.host, c)
-		return noLeaseNeeded // recordBlockedByFailureGate has already recorded the reason
+		return noLeaseNeeded // the reason was just recorded, so the caller has nothing more to do
 	case !l.exists && !(c.host.reporting && c.host.upToDate && c.isConfirmedStopped()):
 		return "waiting for " + c.Host + " to stop what it runs without a lease"
 	case !l.exists:
@@ -143,8 +144,8 @@ func leaseWaitReason(a *appPlan) string {
 	return why
 }
 
-// orphanWaitReason returns a reason that names a host which may still run the app without a lease, or "". That happens
-// if the app was not always a singleton.
+// orphanWaitReason looks for copies that were started without a lease, before the app became a singleton. If one may still
+// be running, it returns a wait message that names the host. Otherwise it returns "".
 func (p *leasePlanner) orphanWaitReason(a *appPlan) string {
 	for _, h := range p.view.hosts {
 		for key, o := range h.obs.Copies {
@@ -239,7 +240,8 @@ func (p *leasePlanner) endLeases() {
 				p.draft.wakeAfter(l.left)
 			}
 		case l.expired && wanted, l.Over && wanted:
-			// Keep the lease: it may still be renewed, and the next grant is compared with it.
+			// The singleton still exists, so keep the record. An expired lease may yet be renewed by its host. The next
+			// grant is a compare-and-swap on this record, so that it fails after such a renewal.
 		case l.expired:
 			p.draft.leaseEnds = append(p.draft.leaseEnds, topology.EndLease{App: l.App, Token: l.Token, Renewed: l.Renewed})
 		default:

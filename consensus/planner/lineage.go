@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// lineageOf returns the identity and history of a copy's data, from the last report of its home host or else from the
-// state.
+// lineageOf returns the identity and version history of a copy's data. It prefers the latest report from the host that
+// stores the data, and falls back to the value saved in Raft.
 func (v *meshView) lineageOf(a *appPlan, h topology.Home) topology.Lineage {
 	if home := v.homeHost(&h); home != nil {
 		for _, l := range home.obs.Lineages {
@@ -23,8 +23,8 @@ func (a *appPlan) copyKey(h topology.Home) topology.CopyKey {
 	return topology.CopyKey{App: a.Spec.Name, N: h.N}
 }
 
-// unrecordedDataLineages returns the data lineages (identity and history of a copy's data) that hosts have reported and the state has
-// not recorded yet.
+// unrecordedDataLineages returns the version histories of copies' data that hosts have reported, but that are not saved in
+// Raft yet.
 func (v *meshView) unrecordedDataLineages() (list []topology.CopyLineage) {
 	if v.state.Level() < topology.LineageLevel {
 		return nil
@@ -48,7 +48,8 @@ func (v *meshView) isMirrorOfCurrentData(a *appPlan, h topology.Home, o topology
 	return o.Taken >= h.LossAt
 }
 
-// compareLineages returns +1 if data x is newer than y, -1 if it is older, and 0 if their lineages do not order them.
+// compareLineages compares two sets of data by their version histories. It returns +1 if the first is newer, and -1 if it is
+// older. Otherwise it returns 0, for example if they are equal or have diverged.
 func compareLineages(x, y topology.Lineage) int {
 	r := x.Compare(y)
 	return countIf(r == topology.RelationNewer) - countIf(r == topology.RelationOlder)
@@ -75,7 +76,8 @@ func (v *meshView) mirrorSource(holder topology.Holder, o topology.MirrorObs) to
 	return v.limitToFeatureLevel(topology.Source{Holder: holder, Taken: o.Taken, Lineage: topology.ParseLineage(string(o.Lineage))})
 }
 
-// limitToFeatureLevel clears the optional fields of a recovery source that would needlessly raise the mesh's feature level.
+// limitToFeatureLevel clears optional fields of a restore source that the mesh's current log format does not support.
+// Proposing them would force an upgrade of that format, which rules out a downgrade.
 func (v *meshView) limitToFeatureLevel(s topology.Source) topology.Source {
 	if v.state.Level() < topology.LineageLevel && s.Kept == "" {
 		s.Lineage, s.Bytes = "", 0

@@ -18,9 +18,9 @@ const (
 // and both have lasted for the app's grace period. Gossip alone moves nothing.
 func (a *appPlan) isHostLost(h *hostPlan) bool { return !h.obs.Alive && a.timeUntilLost(h) <= 0 }
 
-// timeUntilLost returns the time until a dead, silent host counts as lost to the app. A new leader
-// already knows from gossip how long the host has been down. A change of leader therefore does
-// not restart the grace; the leader waits only as long as a live host needs to report.
+// timeUntilLost returns how much longer to wait before giving up on the app's copies on a dead host. A change of leader does
+// not restart this grace period, because the new leader knows from gossip how long the host has been down. It only makes
+// sure that a live host has had time to send one report.
 func (a *appPlan) timeUntilLost(h *hostPlan) time.Duration {
 	silence := h.obs.ReportAge
 	left := max(min(a.grace, topology.MissedReport)-silence, max(a.grace, h.maintenanceGrace)-max(silence, h.obs.DownFor))

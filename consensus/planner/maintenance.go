@@ -9,7 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// unsafeRebootTimeout is how long copies stay stopped for a reboot that has become unsafe.
+// unsafeRebootTimeout limits the wait when a reboot is blocked at the last moment, for example because another voter has
+// failed. The host's apps may already be stopped, so the reboot is abandoned after this time.
 const unsafeRebootTimeout = 30 * intent.Second
 
 // MaintenanceDecision is the result of Maintain.
@@ -19,8 +20,8 @@ type MaintenanceDecision struct {
 	Waits string                   // the reason why the maintenance waits, as in "web/2 has not moved yet"
 }
 
-// Maintain decides the next step of a reboot or an upgrade of hosts. It only changes phases: Decide
-// moves the copies that the phase calls for.
+// Maintain decides the next step of a rolling reboot or upgrade of hosts. It only advances the current host from one phase
+// to the next. The main planner reacts to each phase by moving copies.
 func Maintain(s *topology.State, obs topology.Observations) MaintenanceDecision {
 	m := s.Maintenance()
 	if !m.Active() {
@@ -146,11 +147,13 @@ func (p *maintenancePlanner) unsafeReason() string {
 	return p.view.quorumRisk(p.m.Host)
 }
 
-// quorumRisk returns why the quorum needs a host, or "". The only voter of a mesh may go down, because it could never
-// be rebooted otherwise.
+// quorumRisk returns a message if taking the host down would break the Raft quorum, and "" otherwise. A mesh with a single
+// voter is exempt, because that host could otherwise never be rebooted.
 func (v *meshView) quorumRisk(host string) string {
 	voters, others := v.obs.Voters, 0
-	for _, h := range v.hosts { // a new leader at first assumes that every voter answers, so a report is required too
+	// Count a voter as available only if its host also reports to the leader. Raft's status is not enough, because a new
+	// leader starts by assuming that every voter is up.
+	for _, h := range v.hosts {
 		others += countIf(voters[h.Name] && h.reporting && h.Name != host)
 	}
 	if _, votes := voters[host]; !votes || len(voters) == 1 || others > len(voters)/2 {
@@ -210,7 +213,8 @@ func (p *maintenancePlanner) minReadyRefusal() string {
 	return ""
 }
 
-// notVacatedReason returns why the copies on the host cannot be stopped yet, or "".
+// notVacatedReason returns why the drain before a reboot is not finished, or "". It is finished when all movable copies have
+// left, and the remaining ones can safely be stopped.
 func (p *maintenancePlanner) notVacatedReason() string {
 	if !p.host.upToDate {
 		return "it has yet to report on its assignments"
@@ -242,8 +246,8 @@ func (p *maintenancePlanner) notVacatedReason() string {
 	return p.conflictingChange()
 }
 
-// mustKeepRunning reports whether a copy that cannot leave its host must keep running: the disruption budget (S5) is spent, or
-// its app has copies on other hosts and none of them is healthy.
+// mustKeepRunning reports whether it is unsafe to stop a copy for its host's reboot. Stopping requires a healthy copy on
+// another host, and must stay within the disruption budget. An app that runs only on this host may always stop.
 func (c *copyPlan) mustKeepRunning() bool {
 	others, healthy := 0, 0
 	for _, x := range c.app.copies {
@@ -265,7 +269,7 @@ func (p *maintenancePlanner) leadershipWaitReason() string {
 	return ""
 }
 
-// stopApps has the host stop its apps, each after the apps that depend on it, and then orders the reboot.
+// stopApps stops the apps on the host, dependents before their dependencies. When all have stopped, it requests the reboot.
 func (p *maintenancePlanner) stopApps() MaintenanceDecision {
 	if !p.host.upToDate {
 		return p.wait("it has yet to report on its assignments")
@@ -327,7 +331,8 @@ func (p *maintenancePlanner) awaitHealthy() MaintenanceDecision {
 	}
 
 	for _, a := range p.view.apps {
-		// The host itself is healthy, so a copy that cannot move back in time does not fail the maintenance.
+		// Wait for evacuated copies to return, but only until the timeout. The host itself is healthy, so the maintenance
+		// succeeds either way.
 		if i := slices.IndexFunc(a.copies, func(c *copyPlan) bool { return c.returnsAfterReboot }); i >= 0 && !p.isOverdue() {
 			return p.wait(a.copies[i].Key().String() + " has not moved back yet")
 		}
@@ -337,7 +342,8 @@ func (p *maintenancePlanner) awaitHealthy() MaintenanceDecision {
 
 func (p *maintenancePlanner) isOverdue() bool { return p.view.obs.Maintained >= p.m.Timeout.Std() }
 
-// wait returns a decision to wait for the given reason, or fails the maintenance if its timeout has passed.
+// wait returns a decision to do nothing yet, with an explanation. If the timeout has passed, it fails the maintenance
+// instead.
 func (p *maintenancePlanner) wait(why string) MaintenanceDecision {
 	if p.isOverdue() {
 		return p.fail(fmt.Sprintf("after %s, %s", p.m.Timeout, why))

@@ -11,8 +11,9 @@ import (
 // upgradeGrace is how long a host keeps its copies while an upgrade has stopped its agent.
 const upgradeGrace = 3 * time.Minute
 
-// applyMaintenance applies an active maintenance to the view, for the other planners. The host counts as draining before
-// a reboot, is not lost during the reboot or upgrade, and gets its copies back afterwards.
+// applyMaintenance makes an ongoing reboot or upgrade visible to the other planners. Before a reboot, it marks the host as
+// draining. While the host is down, it extends the grace period before failover. After a reboot, it marks copies to move
+// back.
 func (v *meshView) applyMaintenance() {
 	m := v.state.Maintenance()
 	h := v.byName[m.Host]
@@ -56,8 +57,8 @@ func (a *appPlan) markCopiesToMoveBack(h *hostPlan, countBeforeReboot int) {
 		return
 	}
 
-	// Move copies back first from the host that has most of them. Among those, prefer copies without a role such as primary,
-	// and then the newest.
+	// Choose which copies return to the rebooted host. Take them first from the host that runs the most copies of the app.
+	// Break ties by preferring non-primary copies, and then the newest.
 	slices.SortStableFunc(away, func(x, y *copyPlan) int {
 		return cmp.Or(cmp.Compare(y.host.copiesByApp[y.App], x.host.copiesByApp[x.App]), cmp.Compare(x.roleRank, y.roleRank), cmp.Compare(y.Generation, x.Generation))
 	})

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// PlanMaintenance previews a reboot or an upgrade of hosts, judging each host by the current state of the mesh. The
-// error names the hosts that do not answer, do not allow the step, or are needed for the quorum.
+// PlanMaintenance previews a reboot or an upgrade of hosts, based on the current state of the mesh. The error names the
+// hosts that do not answer, do not permit the operation, or are needed for the quorum.
 func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.BeginMaintenance) (topology.MaintenancePlan, *topology.Rejected) {
 	plan := topology.MaintenancePlan{Hosts: []topology.HostPlan{}}
 	if _, res := s.Apply(s.Revision()+1, topology.Command{BeginMaintenance: &c}); res.Err != nil {

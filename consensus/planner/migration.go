@@ -25,7 +25,8 @@ func (c *copyPlan) isOverdueButMayBeMigrating() bool {
 	return c.host.reporting && !c.ready && !c.Stopped && (c.obs.SlowStart || c.unreadyFor() >= c.app.deadline) && c.mayBeMigrating()
 }
 
-// slowStartText returns a suffix for the reason of an update that waits for a slow start, or "".
+// slowStartText returns a suffix for the app's status if a copy is past its startup deadline, but is left running because it
+// may be migrating data. Otherwise it returns "".
 func (a *appPlan) slowStartText() string {
 	if !slices.ContainsFunc(a.allCopies(), (*copyPlan).isOverdueButMayBeMigrating) {
 		return ""
@@ -33,8 +34,8 @@ func (a *appPlan) slowStartText() string {
 	return "; version " + a.Version + " may be migrating data, so it runs on, and the update ends by itself once its checks pass"
 }
 
-// addMigrationHint marks the status of an app that fails after a rollback, perhaps because the failed version migrated its
-// data. It adds the remedies to the reason.
+// addMigrationHint adds advice to the status of an app that still fails after a rollback. The newer version may have
+// migrated the data, so it suggests rolling forward or restoring a backup.
 func (a *appPlan) addMigrationHint(st *topology.AppStatus) {
 	failed := a.Rollout.Failed
 	if st.State != topology.AppDegraded || !a.isRollingBack() || !slices.ContainsFunc(a.copies, (*copyPlan).failedAtCurrentVersion) {

@@ -19,8 +19,8 @@ func (c *copyPlan) isDownForStartOrMove() bool {
 	return !c.ready && c.host.reporting && !c.isStoppedByUser() && !c.isFailing() && (!c.reportCurrent || c.obs.Age < c.app.deadline)
 }
 
-// minReadyRefusal returns why update.min_ready forbids stopping these copies of one app, or "". Copies that are not
-// ready may always stop. The text contains no times, because each new text emits an event.
+// minReadyRefusal returns why update.min_ready forbids stopping these copies of one app, or "". Copies that are not ready
+// may always stop. The leader emits an event whenever the message changes, so it must not contain timestamps or durations.
 func (v *meshView) minReadyRefusal(stop ...*copyPlan) string {
 	i := slices.IndexFunc(stop, func(c *copyPlan) bool { return c.ready && !c.done })
 	if i < 0 || stop[i].app.minReady == 0 {
@@ -66,8 +66,8 @@ func (c *copyPlan) minReadyRemedy() string {
 	}
 }
 
-// blockedByMinReady reports whether update.min_ready forbids stopping a copy, and records why. Each planner asks just before it
-// stops a copy, and the view includes all earlier stops, so together they cannot go below min_ready.
+// blockedByMinReady reports whether update.min_ready forbids stopping a copy, and records why. Call it just before each
+// stop. It accounts for the stops already planned in this pass, so several stops cannot add up to a violation.
 func (d *draft) blockedByMinReady(c *copyPlan, waitsTo string) bool {
 	why := d.view.minReadyRefusal(c)
 	if why != "" {
@@ -84,7 +84,8 @@ func (d *draft) recordMinReadyWait(c *copyPlan, waitsTo, why string) {
 	d.recordUnplaced(c.Key(), c.minReadyWait)
 }
 
-// addMinReadyToStatus adds to an app's status the copies that a decision kept running for update.min_ready.
+// addMinReadyToStatus shows in an app's status which copies are due to stop, but must keep running to satisfy
+// update.min_ready.
 func (a *appPlan) addMinReadyToStatus(st *topology.AppStatus) {
 	for _, c := range a.copies {
 		if c.minReadyWait == "" {

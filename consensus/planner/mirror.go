@@ -10,19 +10,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// mirrorPlanner chooses the hosts that keep the mirrors of each copy's data (the holders).
+// mirrorPlanner chooses the hosts that keep the mirrors of each copy's data.
 type mirrorPlanner struct {
 	view  *meshView
 	gate  *failureGate
 	draft *draft
 
 	mirrorCounts map[string]int // number of mirrors by host; nil until countMirrors has run
-	// setHolders records which hosts already mirror the data that a set of apps has on a given host, so that such mirrors
-	// can be kept together. It is nil until countMirrors has run.
+	// mirrorsByAppSet records the source and destination hosts of existing mirrors, for apps that were deployed together. It
+	// lets the planner keep their mirrors on the same host. It is nil until countMirrors has run.
 	setHolders map[appSetMirrorKey]bool
 }
 
-// appSetMirrorKey names a set of apps, a host that has data of those apps (home), and a host that mirrors that data (holder).
+// appSetMirrorKey identifies mirroring from one host to another, for a group of apps that were deployed together.
 type appSetMirrorKey struct{ set, home, holder string }
 
 // plan chooses the hosts that mirror each copy of an app. It changes nothing while the host with the copy's data does not
@@ -45,8 +45,8 @@ func (p *mirrorPlanner) plan(a *appPlan) {
 	}
 }
 
-// desiredMirrorHosts returns the hosts that are to hold the mirrors of a copy. A holder that is being replaced stays at the end
-// of the list until the others have complete mirrors.
+// desiredMirrorHosts returns the hosts that are to hold the mirrors of a copy. A host that is being replaced stays at the
+// end of the list until the others have complete mirrors.
 func (p *mirrorPlanner) desiredMirrorHosts(a *appPlan, h topology.Home, m intent.Mirror) []string {
 	var preferred, outgoing []string
 	if a.group != nil {
@@ -112,8 +112,8 @@ func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, h topology.Home, m inte
 	return preferred[:m.Hosts]
 }
 
-// dataMirroredTogether returns the data locations that must be mirrored on the same hosts as h: those of all copies in the
-// app's group, or only h if there is no group.
+// dataMirroredTogether returns the data that must be mirrored on the same hosts as the given data. That is the data of all
+// co-located apps, or just the given data if there are none.
 func (a *appPlan) dataMirroredTogether(h topology.Home) []topology.AppHome {
 	if a.group != nil {
 		return a.group.homes
@@ -129,15 +129,15 @@ func (a *appPlan) groupMembers() []*appPlan {
 	return []*appPlan{a}
 }
 
-// groupMirrorHosts returns the hosts that mirror all the data of a group. The whole group follows the choice for one copy: the
-// one whose first mirror host was assigned earliest.
+// groupMirrorHosts returns the hosts that mirror the data of a group of co-located apps. All members use the same hosts.
+// They are chosen for one reference copy, the one that has had its first mirror host the longest.
 func (p *mirrorPlanner) groupMirrorHosts(g *groupPlan) []string {
 	if g.holders != nil {
 		return g.holders
 	}
 	since := func(h topology.AppHome) uint64 {
-		// Do not follow a copy whose data is missing. Its mirror hosts are never updated, so following it would undo every
-		// change for the other copies.
+		// Avoid using a copy with missing data as the reference. Its list of mirror hosts is no longer updated, so the whole
+		// group would keep reverting to that stale list.
 		if _, ok := g.member(h.App).Spec.Mirror(); !ok || h.Checkpoint.Missing != "" {
 			return math.MaxUint64
 		}
@@ -159,8 +159,8 @@ func (p *mirrorPlanner) shouldReplaceMirrorHost(a *appPlan, h *hostPlan, m inten
 	return h.Removing || p.draft.isDownPastMirrorTimeout(a, h, m) && !a.frozen && !p.gate.blocksMoves()
 }
 
-// isDownPastMirrorTimeout reports whether a host has been down for at least m.LostAfter. For a host that went down more recently, it
-// schedules another decision for when that time is up.
+// isDownPastMirrorTimeout reports whether a host has been down for at least the mirror's LostAfter timeout. If the timeout
+// is still running, it schedules the planner to run again when it expires.
 func (d *draft) isDownPastMirrorTimeout(a *appPlan, h *hostPlan, m intent.Mirror) bool {
 	if h.obs.Alive {
 		return false
@@ -173,10 +173,10 @@ func (d *draft) isDownPastMirrorTimeout(a *appPlan, h *hostPlan, m intent.Mirror
 // mirrorReserve is the disk space, in bytes, that must remain free on a host besides a new mirror.
 const mirrorReserve = 64 << 20
 
-// chooseMirrorHost returns the best additional host for a mirror, or nil, and reports whether that host has enough free space.
-// The criteria are, in order: the host has enough space; it has restic, if backups need it; the copy may run there; it
-// already mirrors data of the same set of apps from the same source host; its spread label differs from that of the source
-// host; it has more free space per mirror.
+// chooseMirrorHost returns the best additional host for a mirror, or nil, and reports whether that host has enough free
+// space. Enough space matters most, followed by having restic if backups need it. Next it prefers hosts that suit a
+// failover: those that may run the app, then those that already mirror apps deployed with it. Remaining ties go to a
+// different failure domain, and then to the most free space per mirror.
 func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, home topology.Home, taken []string) (best *hostPlan, fits bool) {
 	saved := slices.ContainsFunc(a.groupMembers(), (*appPlan).backsUpMirror)
 	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
@@ -208,16 +208,17 @@ func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, home topology.Home, taken [
 	return best, best != nil && least[0] == 0
 }
 
-// allowsMirrorOn reports whether a host may hold the app's mirrors: the app trusts the host, and place.holders allows it.
+// allowsMirrorOn reports whether a host may store mirrors of the app's data. The host must be trusted with that data. If the
+// app lists its allowed mirror hosts (place.holders), the host must also be on that list.
 func (a *appPlan) allowsMirrorOn(h *hostPlan) bool {
 	return a.trustsHostWithMirror(h) && !slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool {
 		return len(a.Spec.Place.Holders) > 0 && !slices.Contains(a.Spec.Place.Holders, h.Name)
 	})
 }
 
-// trustsHostWithMirror reports whether a host is trusted with the app's mirrors. A worker is trusted only if the app names it and
-// the mirrors are not backed up. The mirror's host makes the backups, so it gets the backup target's credentials, which open
-// the backups of all apps.
+// trustsHostWithMirror reports whether it is safe to store a mirror of the app's data on a host. Only worker hosts are
+// restricted: the app must name them explicitly. Even then, a worker is refused if backups are made from the mirror. It
+// would need the backup credentials, which give access to the backups of all apps.
 func (a *appPlan) trustsHostWithMirror(h *hostPlan) bool {
 	return !h.Worker || !slices.ContainsFunc(a.groupMembers(), (*appPlan).backsUpMirror) &&
 		slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return placementNamesHost(a.Spec, h.Name) })

@@ -17,15 +17,15 @@ const (
 	// mirrorSlack is the extra time, beyond two update intervals, before a mirror counts as late. It allows for the restart
 	// of an agent.
 	mirrorSlack = time.Minute
-	// backupSlack is how long after its due time a backup counts as late.
+	// backupSlack is the grace period for a scheduled backup. After it, the backup is reported as late.
 	backupSlack = time.Hour
-	// backupSkew allows for the clock skew of the host that has the data: a backup dated up to this long before a due time
-	// counts for that due time.
+	// backupSkew is the tolerated clock skew for backup timestamps. For example, a backup stamped 02:57 is accepted as the
+	// one scheduled for 03:00.
 	backupSkew = 5 * time.Minute
 )
 
-// addMirrorStatus adds the status of a copy's mirror and backup to d. If either is late, it says so in the status of a
-// steady app.
+// addMirrorStatus adds the state of a copy's mirror and backup to its data status. If either is overdue and the app is
+// otherwise healthy, it also adds a warning to the app's status.
 func (sb *statusBuilder) addMirrorStatus(a *appPlan, h topology.Home, d *topology.CopyData, st *topology.AppStatus) {
 	if m, ok := a.Spec.Mirror(); ok {
 		d.Mirror = sb.mirrorStatus(a, h, m)
@@ -120,9 +120,8 @@ func mirrorOverdueThreshold(m intent.Mirror, o topology.MirrorObs) time.Duration
 	return 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond) + mirrorSlack
 }
 
-// lacksMirrorHolder reports whether no further host is available to mirror a copy that has too few mirrors. There is one
-// exception: if the app backs up its mirror and the mesh has only one host besides workers, the shortage is normal and the
-// result is false.
+// lacksMirrorHolder reports whether the mesh has run out of hosts that could take another mirror of a copy. It returns false
+// on a single-host mesh, not counting workers, if the mirror feeds backups. A local mirror is the expected setup there.
 func (sb *statusBuilder) lacksMirrorHolder(a *appPlan, h topology.Home) bool {
 	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != h.Host && !host.Worker })
 	if a.backsUpMirror() && alone || !sb.view.obs.Settled {
@@ -197,8 +196,8 @@ func timeFromMillis(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-// lostDataHostHint returns a status suffix for a copy that waits for its home host: when it will fail over, or what a
-// user can do.
+// lostDataHostHint returns a status suffix for a copy whose data is on an unavailable host. It says when the copy will fail
+// over, or what a user can do.
 func (sb *statusBuilder) lostDataHostHint(a *appPlan, h topology.Home) (hint string) {
 	if holder, newest := sb.view.newestMirror(a, h); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
 		m, _ := a.Spec.Mirror()

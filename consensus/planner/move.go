@@ -71,8 +71,8 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 	}
 }
 
-// postponeIfBlocked reports whether a move has to wait, and records why. A freeze postpones every move.
-// The failure gate and the action budget postpone only moves that no user requested.
+// postponeIfBlocked reports whether a move has to wait, and records why. An operator's freeze postpones every move.
+// Automatic moves also wait while many hosts look unhealthy, or when the rate limit on automatic actions is reached.
 func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) bool {
 	why := budgetWhy
 	switch {
@@ -83,19 +83,20 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 	case p.gate.shut:
 		why = p.gate.reason()
 	case p.gate.mayShut:
-		return true // the gate is undecided only briefly, so wait without recording a reason
-	// An eviction has already been charged to the action budget, and cordons have their own limit.
+		return true // a mass failure is suspected; this resolves quickly, so record no reason
+	// Only moves of failing copies need the rate limit check here. An eviction was counted when it was requested, and moves
+	// off cordoned hosts are limited separately.
 	case c.Evicted != "" || c.shouldLeaveCordonedHost() || p.mayMoveFailingCopies(c.Host):
 		return false
 	case p.draft.failingHost != "":
-		return true // a decision charges the budget for one host only; the next one handles this copy
+		return true // each planning pass moves failing copies off one host only; wait for the next pass
 	}
 	p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+why)
 	return true
 }
 
-// stopForMove stops a copy so that it can be placed on another host, other than those in tried. It
-// returns false and changes nothing if no host would take the copy.
+// stopForMove stops a copy so that it can be placed on another host, avoiding the excluded ones. It returns false and
+// changes nothing if no host would take the copy.
 func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, tried ...string) bool {
 	n := a.placementNeedFor(c.Key(), version, c.Ports)
 	n.moving, n.avoidHosts = true, tried

@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// A copy "has no place" while its host is off, drained or removed, and no other host takes it even at the stable version.
-// The new version is not to blame for that, so a rollout ignores the copy and ends without it. When a host becomes
-// available, the copy gets the version that is stable by then.
+// This file finds unschedulable copies. Such a copy has lost its host to an outage, a drain or a removal. No other host can
+// run it, not even with the app's last stable version. A new version is therefore not the cause, so its rollout skips the
+// copy and finishes without it. When a host becomes available, the copy gets the version that is stable by then.
 
 // silentHostTimeout is how long rollouts wait for a host that is alive in gossip but does not report
 // to the leader.
@@ -51,8 +51,8 @@ func (sc *scheduler) noHostCanRunReason(a *appPlan, c *copyPlan) string {
 		return away + "; " + sc.gate.reason()
 	}
 
-	// The reason is cached by version. It is recomputed for a copy with data or with a requested destination, because those
-	// differ between copies.
+	// Copies of the same version normally have the same reason, so cache it. Bypass the cache for a copy that has its own
+	// constraints: a data location or a requested destination.
 	version := c.versionAfterMove()
 	why, known := a.noHostReasons[version]
 	if !known || a.KeepsData() || c.Goal != "" {
@@ -73,8 +73,8 @@ func (h *hostPlan) isSilent() bool {
 	return h.obs.Alive && !h.reporting && h.obs.ReportAge >= silentHostTimeout
 }
 
-// noOtherHostReason returns why no other host can run a placed copy, or "" if one can now or
-// soon. Lost hosts, drains and their previews all use this answer.
+// noOtherHostReason returns why a copy cannot move to any other host, or "" if it can now or soon. The code for failover,
+// drains and previews shares this check, so that they agree.
 func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 	switch {
 	case a.Spec.PerHost:
@@ -105,8 +105,8 @@ func (c *copyPlan) versionAfterMove() string {
 	return c.Version
 }
 
-// noHostReason returns why no host takes a copy, or "" if one does now or soon. It leaves out own, the copy's current host,
-// which may be nil.
+// noHostReason returns why no host can run a copy, or "" if one can now or soon. The search skips the copy's current host,
+// if one is given.
 func (sc *scheduler) noHostReason(n *placementNeed, own *hostPlan) string {
 	if g := n.group; g.isPinned() {
 		away := g.site == nil || !g.site.obs.Alive || g.site.Drain != topology.DrainNone
@@ -145,8 +145,8 @@ func (sc *scheduler) noHostReason(n *placementNeed, own *hostPlan) string {
 	return sc.whyOtherHostsRefuse(n, own)
 }
 
-// mayAcceptSoon reports whether a host that refuses a copy may take it shortly: its report is pending,
-// or its orphans have yet to stop.
+// mayAcceptSoon reports whether a host's refusal of a copy may be temporary. That is the case if the host's status report is
+// late, or if processes that are shutting down still hold resources there.
 func (h *hostPlan) mayAcceptSoon(n *placementNeed) bool {
 	if !h.obs.Alive || h.Drain != topology.DrainNone || n.app.fit(h).refused != "" || !n.antiAffinityAllows(h) {
 		return false
@@ -194,8 +194,8 @@ func (sc *scheduler) countUnplaceable(a *appPlan) {
 	}
 }
 
-// unplacedReason returns why no host takes a copy without a placement. It returns "" if a host
-// does, or a surge copy can be promoted.
+// unplacedReason returns why a missing copy cannot be scheduled. It returns "" if some host can run it, or if a surge copy
+// can take its place.
 func (sc *scheduler) unplacedReason(a *appPlan, number int) string {
 	if a.promotableSurgeIndex() >= 0 {
 		return ""
@@ -216,7 +216,7 @@ func (a *appPlan) countCopiesWithNoHost() int {
 	return n
 }
 
-// provedVersion returns the stable version, or the current one if none was proved yet.
+// provedVersion returns the last version that was rolled out successfully, or the current version if there is none.
 func (a *appPlan) provedVersion() string {
 	if a.Stable != "" {
 		return a.Stable
@@ -224,9 +224,9 @@ func (a *appPlan) provedVersion() string {
 	return a.Version
 }
 
-// isExemptFromRolloutLimit reports whether a copy on an unavailable host is left out of the limit on copies with an unproved
-// version. The loss of one host is taken as a coincidence, unless the version has already failed. If two hosts are lost, the
-// version may be the cause, so their unproved copies count.
+// isExemptFromRolloutLimit reports whether a copy that is stuck on an unavailable host gives up its slot in the rollout's
+// batch. Normally it does, so that one dead host cannot stall the rollout. It keeps the slot if it never became healthy and
+// the new version is suspect. A version is suspect once it has failed, or once two hosts were lost while trying it.
 func (c *copyPlan) isExemptFromRolloutLimit() bool {
 	failed := c.app.OnTrial() && !c.app.Rollout.Back && c.app.Rollout.Reason != ""
 	return c.noPlaceReason != "" && (c.wasProvedHealthy() || len(c.app.lostOnTrial) < 2 && !failed)

@@ -49,7 +49,8 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 	return o, why
 }
 
-// chooseOneOffHost returns the host that would get the first copy of an app that has none.
+// chooseOneOffHost picks a host for an ad-hoc command ("ganglion run") when the app has no copies yet. It uses the host on
+// which the first copy would be placed.
 func chooseOneOffHost(s *topology.State, obs topology.Observations, app topology.App) (o topology.OneOff, why string) {
 	o.App = app.Spec.Name
 	for _, name := range app.Spec.Partners() {

@@ -44,8 +44,8 @@ func (h *hostPlan) reserveForOrphan(orphan *topology.Orphan) {
 	h.orphanMemory += orphan.Memory
 }
 
-// orphanWithPort returns the orphan that reserves a port, if there is one. A copy that returns to the host may reuse the ports
-// of its own orphan.
+// orphanWithPort finds a removed copy whose process may still be using a port. It ignores an earlier process of the copy
+// that is being placed, because a copy may reuse its own ports.
 func (h *hostPlan) orphanWithPort(port int, incoming topology.CopyKey) (by topology.CopyKey, kept bool) {
 	for key, orphan := range h.reservingOrphans { // the lowest key wins, so that map order does not matter
 		if key != incoming && slices.Contains(orphan.Ports, port) && (!kept || topology.CompareKeys(key, by) < 0) {

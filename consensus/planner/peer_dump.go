@@ -8,8 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// copiesSelectedForDump returns the copies that a check selects for the dump port, or an error if there are none. A
-// clustered app (peers = true) is dumped only once, from such a copy. Software with several primaries has more than one.
+// copiesSelectedForDump returns the copies from which a clustered database may be dumped, or an error if there are none.
+// These are the copies that pass the role check of the dump port, typically just the primary. One dump covers the whole
+// database, even if there are several primaries.
 func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
 	selected := a.selectedCopies(a.Spec.DumpPort())
 	if len(selected) == 0 {
@@ -18,8 +19,8 @@ func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
 	return selected, nil
 }
 
-// dumpSourceAndReport returns the data location of the copy that makes the dump for a clustered app (peers = true), and the
-// backup report of its host. The report names the newest dump that any host has made.
+// dumpSourceAndReport returns the backup status of a clustered database, and the data location of the copy that makes its
+// dumps. That role can pass from one copy to another, so the hosts of all copies are searched for the latest snapshot.
 func (v *meshView) dumpSourceAndReport(a *appPlan) (home topology.Home, o topology.BackupObs) {
 	if selected, err := a.copiesSelectedForDump(); err != nil {
 		o = topology.BackupObs{Served: math.MaxUint64, Why: err.Error()}
@@ -45,8 +46,8 @@ func (v *meshView) dumpLoadStatus(a *appPlan) topology.LoadStatus {
 	return st
 }
 
-// LoadOf returns the one-off run that restores a dump into a clustered app (peers = true), through its selected copy, such
-// as the primary. If several copies are selected, host must name the host of one.
+// LoadOf builds the task that imports a dump into a running clustered database. The task runs beside the copy that passes
+// the role check, normally the primary. If there are several such copies, the caller must choose one by naming its host.
 func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
 	selected, err := newMeshView(s, obs).app(app).copiesSelectedForDump()
 	if err != nil {
@@ -65,7 +66,7 @@ func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump
 	return topology.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
 }
 
-// endDumpLoadsOnDeadHosts ends the one-offs that load a dump on a host that has failed.
+// endDumpLoadsOnDeadHosts aborts imports of database dumps that were running on hosts that are now down.
 func (p *testRestorePlanner) endDumpLoadsOnDeadHosts() {
 	for _, a := range p.view.apps {
 		if o, runs := p.view.state.RunningLoad(a.Spec.Name); runs && !p.view.byName[o.Host].obs.Alive {

@@ -26,7 +26,8 @@ func (p *placementPlanner) removeSurplus(a *appPlan) {
 	}
 	if a.hasPeers {
 		for _, c := range slices.Clone(a.copies) {
-			if c.hasPeerNumberBeyondCount() && c.isStoppedByUser() { // a running copy with too high a number is replaced by the rollout instead
+			// Remove stopped copies whose index is outside 0 to count-1. Running ones are left for the rollout to replace.
+			if c.hasPeerNumberBeyondCount() && c.isStoppedByUser() {
 				p.draft.drop(a, c)
 			}
 		}
@@ -45,7 +46,8 @@ func (p *placementPlanner) removeSurplus(a *appPlan) {
 // those in the fullest hosts and zones come last, as they would in a placement.
 func (a *appPlan) scaleDownOrder() []*copyPlan {
 	order := slices.Clone(a.copies)
-	if a.hasPeers || a.KeepsData() && !a.Spec.BeginsEmpty() { // a temporary fault must not decide which copy's data is dropped
+	// Always remove the highest indexes. Choosing by health would let a brief outage decide whose data is dropped.
+	if a.hasPeers || a.KeepsData() && !a.Spec.BeginsEmpty() {
 		return order
 	}
 
@@ -266,7 +268,9 @@ func (p *placementPlanner) placeMissingPerHostCopies(a *appPlan) {
 			continue
 		}
 		if !kept && len(stranded) > 0 {
-			waits = true // a removed host's data awaits recovery, and only a user knows to which host
+			// A removed host's copy has yet to be restored, and the user may want it on this host. Do not start an empty
+			// copy here meanwhile.
+			waits = true
 			continue
 		}
 		for !kept && (a.hasCopyNumber(next) || a.hasDataForCopy(next) || p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
@@ -281,7 +285,7 @@ func (p *placementPlanner) placeMissingPerHostCopies(a *appPlan) {
 
 		version := a.versionForNewCopy()
 		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
-		a.want++ // a refused copy counts too, because the host should have one
+		a.want++ // every eligible host adds to the desired count, even if the copy does not fit there
 		if why := h.refusal(need); why != "" {
 			p.draft.recordUnplaced(need.key, "on "+h.Name+": "+why)
 			if !kept {

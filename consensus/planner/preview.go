@@ -9,9 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Plan previews the effect of the hypothetical changes in w. It applies them to copies of s and obs, and runs Decide
-// until nothing is left to do. It assumes that live hosts follow their assignments at once and that new copies are
-// healthy.
+// Plan previews the effect of hypothetical changes, without modifying the state or the observations. It runs Decide until
+// nothing is left to do. It assumes that live hosts follow their assignments at once and that new copies are healthy.
 func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topology.Preview {
 	return Rehearse(s, obs, w).Preview
 }
@@ -69,7 +68,7 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 	return preview
 }
 
-// noQuorumReason returns why losing the hosts in w leaves no quorum, or "".
+// noQuorumReason returns a message if the simulated loss of hosts leaves no quorum, and "" otherwise.
 func noQuorumReason(obs topology.Observations, w topology.WhatIf) string {
 	var lost []string
 	for _, name := range w.Voters {

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// StayReady returns how many copies stay ready during the updates that w.Put begins. It lists the apps with
-// update.min_ready, and the apps with data that have a copy on an unavailable host.
+// StayReady estimates, for each app in a previewed apply, how many copies will stay ready during its update. It reports only
+// two kinds of app: those that set update.min_ready, and stateful apps that already have an unavailable copy.
 func StayReady(s *topology.State, obs topology.Observations, w topology.WhatIf) (list []topology.ReadyLeft) {
 	apps := slices.DeleteFunc(slices.Clone(w.Put.Intents.Apps), func(a intent.App) bool {
 		return a.Update.MinReady == 0 && (!a.KeepsData() || a.Copies() < 2 && !a.PerHost)
@@ -30,8 +30,9 @@ func StayReady(s *topology.State, obs topology.Observations, w topology.WhatIf) 
 	return list
 }
 
-// readyDuringUpdate estimates how many copies stay ready during an update, and reports whether that is worth showing. It
-// assumes that unready copies on working hosts become ready, because they are changed first.
+// readyDuringUpdate estimates the lowest number of ready copies during an update, and reports whether that is worth showing.
+// A rollout replaces unready copies before it stops ready ones. The estimate assumes that this fixes them, unless their
+// hosts are down.
 func (a *appPlan) readyDuringUpdate() (r topology.ReadyLeft, matters bool) {
 	r = topology.ReadyLeft{App: a.Spec.Name, Want: a.want, MinReady: a.minReady, Away: a.unplaceable}
 	if a.Spec.PerHost {

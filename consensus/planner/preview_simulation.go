@@ -36,8 +36,8 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 	}
 
 	sim.state = s.WithoutPolicies()                  // skip the policies, because the packages may not be pushed or signed yet
-	sim.obs.Settled, sim.obs.Now = true, time.Time{} // no time passes, so no run is due
-	sim.obs.CalmFor = longAgo                        // skip the delay after which a shut failure gate reopens
+	sim.obs.Settled, sim.obs.Now = true, time.Time{} // leave the clock unset, so that no cron job becomes due
+	sim.obs.CalmFor = longAgo                        // skip the delay before automatic moves resume after a mass failure
 	sim.obs.Taken, sim.obs.TakenUnknown = nil, false
 
 	sim.obs.Hosts = maps.Clone(obs.Hosts)
@@ -59,7 +59,7 @@ func isResponsive(o topology.HostObs) bool {
 	return o.Alive && o.Reported && o.ReportAge < topology.MissedReport
 }
 
-// applyWhatIf applies w to the simulation.
+// applyWhatIf applies the hypothetical changes to the simulation.
 func (sim *simulation) applyWhatIf(w topology.WhatIf) *topology.Rejected {
 	if w.Put != nil && !w.PutLast {
 		if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
@@ -106,9 +106,9 @@ func (sim *simulation) apply(c topology.Command) *topology.Rejected {
 	return result.Err
 }
 
-// simulate applies w and runs the simulation to its end. It keeps the declared pace of updates, which affects
-// placement: a copy that has not left yet occupies capacity. If that takes too many decisions, it repeats the
-// simulation without pacing.
+// simulate applies the hypothetical changes, and runs the planner until nothing is left to do. The first attempt updates
+// copies in batches, as a real rollout does. That gives accurate placements, because old copies hold their resources until
+// they are replaced. If this attempt hits the step limit, a second one updates all copies at once.
 func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, removed []string) (*simulation, *topology.Rejected) {
 	var sim *simulation
 	for _, paced := range []bool{true, false} {
@@ -175,7 +175,7 @@ func (sim *simulation) recordMoves(moves []topology.Move) {
 	}
 }
 
-// replacementsByOrigin returns the placements of replaced copies, by original name.
+// replacementsByOrigin maps the name of each replaced copy to the placement of the copy that replaced it.
 func (sim *simulation) replacementsByOrigin() map[topology.CopyKey]topology.Placement {
 	out := map[topology.CopyKey]topology.Placement{}
 	for now, first := range sim.origin { // order does not matter
@@ -186,8 +186,9 @@ func (sim *simulation) replacementsByOrigin() map[topology.CopyKey]topology.Plac
 	return out
 }
 
-// maxSteps returns the maximum number of decisions in a simulation. If rollouts keep their declared pace, the limit amounts
-// to about one second of computation. Otherwise it allows a few decisions for each batch of maxOps copies.
+// maxSteps returns the maximum number of planning passes in a simulation. When rollouts are simulated batch by batch, the
+// limit amounts to about one second of computation. When all copies are updated at once, it is a fixed base plus a few
+// passes for every maxOps copies.
 func (sim *simulation) maxSteps() int {
 	copies := sim.state.NumPlacements()
 	for e := range sim.state.AppEntries() {
@@ -242,7 +243,7 @@ func simulatedTransferReports(transfers []topology.AppTransfer, host string) map
 	return out
 }
 
-// idealReport returns the report of a copy that follows its placement at once.
+// idealReport returns the simulated status of a copy, assuming that it starts or stops instantly when told to.
 func idealReport(p *topology.Placement, before topology.CopyObs) topology.CopyObs {
 	if p.Stopped {
 		return topology.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}

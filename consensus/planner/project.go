@@ -12,9 +12,9 @@ const maxNeighbours = 16
 
 func (a *appPlan) inComposeProject() bool { return a.Spec.Service != "" && a.Set != "" }
 
-// findProjectNeighbours records which other services each Compose service with data prefers to share a host with. Those are
-// the first maxNeighbours services with data in its project. Clustered services (peers = true) are left out, because they
-// spread instead.
+// findProjectNeighbours links the stateful services of each Compose project, so that the scheduler can try to keep them on
+// one host. Only the first maxNeighbours services of a project attract the others. Clustered services (peers = true) are
+// left out, because they should be spread across hosts.
 func (v *meshView) findProjectNeighbours() {
 	var projects map[string][]*appPlan
 	for _, a := range v.apps {

@@ -12,11 +12,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 )
 
-// proofRetryDelay is the wait before a failed test restore (a proof) is retried, unless its schedule comes sooner. The wait
-// is long because each proof reads a whole backup.
+// proofRetryDelay is the wait before a failed restore test is retried, unless its schedule comes sooner. The wait is long
+// because each test reads a whole backup.
 const proofRetryDelay = 6 * time.Hour
 
-// testRestorePlanner begins the test restores of backups (proofs) that are due, one at a time on each host.
+// testRestorePlanner verifies backups by starting the restore tests that are due, one at a time on each host.
 type testRestorePlanner struct {
 	view  *meshView
 	draft *draft
@@ -63,8 +63,8 @@ func (p *testRestorePlanner) planCopy(a *appPlan, h topology.Home, b intent.Back
 	p.running, p.draft.mirrors = append(p.running, o), append(p.draft.mirrors, topology.Command{BeginOneOff: &o})
 }
 
-// nextTestRestoreTime returns when the next test restore of a copy's backup is due. The first one also waits for the
-// schedule, because the first backup of a new app has no data.
+// nextTestRestoreTime returns when a copy's backup is next due for a restore test. A new app is not tested at once, because
+// its first backup is still empty. Its first test runs at the next scheduled time.
 func nextTestRestoreTime(app topology.App, n int, v intent.Verify) time.Time {
 	record := app.Proof(n)
 	last := time.UnixMilli(record.Tried)
@@ -88,8 +88,9 @@ func (v *meshView) testRestoreHost(a *appPlan, h topology.Home) *hostPlan {
 	home := v.homeHost(&h)
 	size, _ := dataUsage(home, a.copyKey(h), h.Checkpoint)
 	rank := func(host *hostPlan) []int64 {
-		// An app that runs a preinstalled program is best tested on the copy's own host, the only one certain to have the
-		// program. An image or an artifact is tested elsewhere, so that the test does not compete with the copy.
+		// A restore test starts the app on the restored data. If the app's program is preinstalled, prefer the copy's own
+		// host, the only one known to have it. Otherwise prefer another host, so that the test does not compete with the
+		// running copy.
 		suits := (host == home) == (a.Spec.Run.Image == "" && a.Spec.Run.Artifact == "")
 		return []int64{int64(countIf(host.obs.Free > 2*size)), int64(countIf(suits)), host.obs.Free}
 	}
@@ -111,8 +112,8 @@ func noTestRestoreHostError(key topology.CopyKey) error {
 	return fmt.Errorf("no host can run a scratch copy of %s: it must answer, run this release, be no worker, and be allowed to run the copy (ganglion hosts)", key)
 }
 
-// ProofsOf returns the test restores (proofs) that a user asks for: one for each backed-up copy of an app, or one for
-// copy n.
+// ProofsOf builds the restore tests with which a user verifies an app's backups. There is one for each backed-up copy, or
+// only one if a copy number is given.
 func ProofsOf(s *topology.State, obs topology.Observations, app string, n *int) (list []topology.OneOff, _ error) {
 	view := newMeshView(s, obs)
 	a := view.app(app)

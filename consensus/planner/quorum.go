@@ -36,8 +36,9 @@ func (a *appPlan) risksQuorumOn(n int, h *hostPlan) bool {
 	return others >= most
 }
 
-// quorumMemberDestinations returns the destination hosts of an app's data transfers, by copy number. It returns nil if the app has
-// no quorum to protect.
+// quorumMemberDestinations returns the hosts to which an app's copies are currently moving, by copy number. The scheduler
+// counts these arrivals, so that it does not put too many members of a quorum on one host. The result is nil for an app that
+// needs no quorum.
 func (v *meshView) quorumMemberDestinations(a *appPlan) map[int]*hostPlan {
 	if a.maxCopiesPerHost() == math.MaxInt {
 		return nil
@@ -77,7 +78,7 @@ func (sc *scheduler) quorumSafeHost(a *appPlan, n int) string {
 	return ""
 }
 
-// hasQuorumWithout reports whether an app with peers has its quorum of ready copies apart from copy n.
+// hasQuorumWithout reports whether a clustered app has enough ready copies for its quorum, not counting the given one.
 func (a *appPlan) hasQuorumWithout(n int) bool {
 	ready := 0
 	for _, c := range a.copies {
@@ -105,8 +106,8 @@ func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
 	return st
 }
 
-// MemberWarnings returns a warning for each clustered app (peers = true) whose count the declarations would change, because
-// the mesh does not update the app's own member list.
+// MemberWarnings warns when an apply would scale a clustered app (peers = true) up or down. The mesh only starts and stops
+// copies. The user must update the app's own member list.
 func MemberWarnings(s *topology.State, in intent.Intents) (warnings []string) {
 	for _, spec := range in.Apps {
 		app, _ := s.App(spec.Name)
@@ -122,13 +123,14 @@ func MemberWarnings(s *topology.State, in intent.Intents) (warnings []string) {
 	return warnings
 }
 
-// losesNothingIfEmptied reports whether a copy can restart with empty volumes at no loss, because it has no data and only
-// dumps that of another app. It is false if other copies in its group have data, which an empty start would leave behind.
+// losesNothingIfEmptied reports whether a copy can safely restart elsewhere with empty volumes. That holds for a backup
+// client, which stores nothing itself and only dumps another app's database. It must not be co-located with apps that have
+// data, because they would lose theirs.
 func (a *appPlan) losesNothingIfEmptied(h topology.Home) bool {
 	return a.DumpsAnotherApp(h) && (a.group == nil || len(a.group.homes) == 1)
 }
 
-// hasReadyPeer reports whether an app with peers has a ready copy other than copy n.
+// hasReadyPeer reports whether the app is clustered (peers = true) and has a ready copy besides the given one.
 func (a *appPlan) hasReadyPeer(n int) bool {
 	return a.Spec.HasPeers() && slices.ContainsFunc(a.copies, func(peer *copyPlan) bool { return peer.N != n && peer.ready })
 }

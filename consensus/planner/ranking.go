@@ -6,7 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// minCopiesForRanking is the number of remaining new copies from which presorting the hosts pays off.
+// minCopiesForRanking is the threshold for sorting the hosts in advance. With fewer copies left to place, scanning all hosts
+// for each copy is cheaper.
 const minCopiesForRanking = 3
 
 // hostRanking keeps the hosts sorted by score while an app gets many new copies of one version, to avoid scanning all hosts
@@ -19,7 +20,8 @@ type hostRanking struct {
 	groups   map[string]*spreadDomainHosts // hosts by their value of the place.spread label; one group "" if that is unset
 }
 
-// spreadDomainHosts holds the hosts with one value of the spread label that accept a typical copy.
+// spreadDomainHosts lists the candidate hosts in one failure domain, such as a zone. It includes only hosts that can run a
+// new copy of the app.
 type spreadDomainHosts struct {
 	copies int     // the app's copies on all hosts with this label value
 	hosts  []score // scores of the hosts, best first, with the spread field left at 0
@@ -57,8 +59,8 @@ func (r *hostRanking) groupOf(h *hostPlan) *spreadDomainHosts {
 	return r.groups[value]
 }
 
-// isValidFor reports whether the ranking is valid for a copy: no data or earlier process makes the copy prefer a host. r
-// may be nil.
+// isValidFor reports whether the presorted hosts can be used to place a copy. They cannot if the copy is tied to a
+// particular host by its data or by an earlier process. The receiver may be nil.
 func (r *hostRanking) isValidFor(v *meshView, n *placementNeed) bool {
 	return r != nil && n.home == nil && !r.reported[n.key] && len(v.orphans[n.key]) == 0
 }

@@ -25,10 +25,10 @@ type balanceCriterion int
 
 const (
 	notBetter  balanceCriterion = iota
-	byCount                     // the number of copies of all apps on each host
-	byFullness                  // the requested CPU and memory on each host
-	byHost                      // the number of the app's copies on each host
-	bySpread                    // the number of the app's copies for each value of its spread label
+	byCount                     // even out the total number of copies per host
+	byFullness                  // even out the requested CPU and memory per host
+	byHost                      // spread one app's copies evenly across hosts
+	bySpread                    // spread one app's copies evenly across failure domains, such as zones
 )
 
 // balanceMove is a candidate move for rebalancing.
@@ -115,8 +115,8 @@ func (p *balancePlanner) waitReason() string {
 	return ""
 }
 
-// remainingBudget returns the number of rebalancing moves that the budget still allows, and the time until it allows one more.
-// It records the budget's expired entries in the draft.
+// remainingBudget returns how many more rebalancing moves the rate limit allows now, and the time until it allows another.
+// It also marks past moves that have left the limit's time window for removal from the state.
 func (p *balancePlanner) remainingBudget(set topology.Rebalance) (left int, next time.Duration) {
 	left, p.draft.expiredBalanceEntries = set.Moves, nil
 	for _, index := range p.view.state.Rebalanced() {
@@ -169,8 +169,8 @@ func (v *meshView) hostWithAllCopies(a *appPlan) string {
 	return ""
 }
 
-// mayRebalance reports whether an app may be rebalanced: no change is under way, and its copies are healthy and not bound
-// to their hosts or numbers.
+// mayRebalance reports whether an app's copies may be moved to even out the load. They must all be healthy, with no change
+// under way. They must also be interchangeable, because each is replaced by a new copy with a different index.
 func (a *appPlan) mayRebalance() bool {
 	return !a.frozen && a.usesStartFirstMoves() && len(a.replacements) == 0 &&
 		!slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.healthy || c.done || c.Leaving != "" })
@@ -194,7 +194,8 @@ func (p *balancePlanner) areHostsUneven() bool {
 		slices.MaxFunc(up, byFullness).fullness()-slices.MinFunc(up, byFullness).fullness() >= minFullnessGap
 }
 
-// mayBeUneven reports whether a move could help the app's own spread.
+// mayBeUneven is a quick check of whether this app's copies could be distributed better. That is possible if the app has
+// spread or preference rules, or if two of its copies share a host.
 func (a *appPlan) mayBeUneven() bool {
 	if a.Spec.Place.Spread != "" || len(a.Spec.Place.Prefer) > 0 {
 		return true
@@ -216,8 +217,8 @@ func (a *appPlan) balanceMoveTo(c *copyPlan, n *placementNeed, to *hostPlan, acr
 	return s
 }
 
-// isBetterThan reports whether s improves more than o. On a tie the oldest placement moves, so that
-// a copy rarely moves twice.
+// isBetterThan reports whether this move improves the balance more than the other one. On a tie the oldest placement moves,
+// so that a copy rarely moves twice.
 func (s *balanceMove) isBetterThan(o *balanceMove) bool {
 	switch {
 	case o == nil || s.rank != o.rank:
@@ -255,8 +256,8 @@ func (a *appPlan) balanceGain(from, to *hostPlan, across bool) (balanceCriterion
 	return a.balanceGainAcrossApps(from, to)
 }
 
-// balanceGainAcrossApps returns which of the criteria that span all apps a move improves, and by how much: the hosts'
-// fullness, or their total number of copies.
+// balanceGainAcrossApps judges a move by the total load of the two hosts. It returns which measure improves, resource use or
+// number of copies, and by how much.
 func (a *appPlan) balanceGainAcrossApps(from, to *hostPlan) (balanceCriterion, float64) {
 	res := a.Versions[a.Version].Resources
 	asks := res.CPU > 0 || res.Memory > 0
@@ -271,7 +272,7 @@ func (a *appPlan) balanceGainAcrossApps(from, to *hostPlan) (balanceCriterion, f
 	return byCount, float64(from.movableCopies - to.movableCopies)
 }
 
-// fullness returns the larger of the requested shares of a host's CPU and memory.
+// fullness returns the fraction of the host's CPU or memory that is reserved, whichever is higher.
 func (h *hostPlan) fullness() float64 { return h.fullnessWith(0, 0) }
 
 func (h *hostPlan) fullnessWith(cpu float64, memory int64) (full float64) {

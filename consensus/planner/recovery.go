@@ -48,8 +48,8 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 	}
 }
 
-// moveJob continues the move of a job with data once its run has ended. It removes the job's placement, and then moves the
-// data alone.
+// moveJob moves a job's volumes to another host once its current run has ended. No process needs to move, so it removes the
+// job's placement and starts a plain data transfer.
 func (p *recoveryPlanner) moveJob(a *appPlan, x topology.Transfer) {
 	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) && p.view.state.Level() >= topology.LineageLevel {
 		p.draft.drop(a, c)
@@ -66,8 +66,8 @@ func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, h topology.Home) topolog
 	return bestKeptData(slices.DeleteFunc(v.keptDataOf(a.Spec, h.N), func(k topology.KeptData) bool { return k.Mirror || !k.Lineage.Includes(h.Replaced) }))
 }
 
-// undoDumpLoad returns a copy to the data that it had before a failed load of a dump. If that recovery fails too,
-// Home.Stayed prevents further attempts.
+// undoDumpLoad restores a copy's previous data after the import of a database dump has failed. If this restore fails too, it
+// is not retried.
 func (p *recoveryPlanner) undoDumpLoad(a *appPlan, h topology.Home) {
 	k, why := p.view.dataBeforeFailedDumpLoad(a, h), a.copyByNumber(h.N).obs.Why
 	move := topology.MoveCopy{App: a.Spec.Name, N: h.N, Host: h.Host, Source: topology.Source{
@@ -103,8 +103,8 @@ func (p *recoveryPlanner) failOver(a *appPlan, h topology.Home) {
 	}
 }
 
-// unreportedMirrorHolder returns a mirror holder that is alive in gossip but has yet to report, or "". Such a host may
-// have the newest mirror.
+// unreportedMirrorHolder returns a mirror's host that is alive in gossip but has yet to report, or "". Such a host may have
+// the newest mirror.
 func (v *meshView) unreportedMirrorHolder(h topology.Home) string {
 	for _, x := range h.Holders {
 		if o := v.obs.Hosts[x.Host]; o.Alive && !o.Reported && o.ReportAge < mirrorSlack {
@@ -132,8 +132,9 @@ func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
 	return ""
 }
 
-// RenewedAtPrecision returns how far Lease.RenewedAt of an app may lag behind the last renewal, or 0 if no decision
-// reads that field. The lag is a tenth of the greatest mirror age that a failover accepts.
+// RenewedAtPrecision returns how stale the stored time of an app's last lease renewal may be. A failover uses that time to
+// estimate how far the mirror is behind. The tolerance is therefore a tenth of the maximum acceptable mirror age. It is 0
+// for an app without a mirror, which does not need the time.
 func RenewedAtPrecision(state *topology.State, app string) time.Duration {
 	if a, ok := state.AppEntry(app); ok {
 		if m, ok := a.Spec.Mirror(); ok {
@@ -143,7 +144,7 @@ func RenewedAtPrecision(state *topology.State, app string) time.Duration {
 	return 0
 }
 
-// lastWrite estimates the last time at which a singleton could have written on its lost home host.
+// lastWrite estimates the latest time at which a singleton could have written to its data before its host was lost.
 func (v *meshView) lastWrite(a *appPlan, h topology.Home) time.Time {
 	if l, _ := v.state.Lease(a.Spec.Name); l.RenewedAt != 0 {
 		return timeFromMillis(l.RenewedAt)
@@ -170,7 +171,9 @@ func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer)
 		return "host " + holder.Name + ", which has the data, is lost"
 	case !to.reporting || to.obs.Suspect || c != nil && c.changed:
 		return ""
-	case got.Why != "" && !x.Source.Auto: // an automatic recovery is not aborted, because the leader would begin it again
+	// On an error, abort only a recovery that a user requested. Aborting an automatic one is pointless, because the leader
+	// would just start it again.
+	case got.Why != "" && !x.Source.Auto:
 		return got.Why
 	}
 
@@ -200,7 +203,7 @@ func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer)
 	return ""
 }
 
-// copyByNumber returns regular copy n, or nil if it has no placement.
+// copyByNumber returns the copy with the given number, or nil if it is not placed. It ignores surge copies.
 func (a *appPlan) copyByNumber(n int) *copyPlan {
 	if i, ok := findCopy(a.copies, n); ok {
 		return a.copies[i]
@@ -218,8 +221,8 @@ func (a *appPlan) placementNeedForRecovery(h topology.Home) *placementNeed {
 	return n
 }
 
-// recoveryRefusal returns why a host would refuse a recovered copy, or "". The live host that the copy is placed on
-// always accepts it, if its agent supports recoveries.
+// recoveryRefusal returns why a copy cannot be restored on the target host, or "". A restore in place skips the scheduling
+// checks: the host only has to be alive and support restores.
 func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
 	c := a.copyByNumber(h.N)
 	switch {
@@ -233,7 +236,8 @@ func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
 	return to.refusal(a.placementNeedForRecovery(h))
 }
 
-// recoveryHost returns the preferred host if it takes a recovered copy, or else the best other one, or nil.
+// recoveryHost chooses the host on which to restore a copy. It tries the preferred host first, and returns nil if no host is
+// suitable.
 func (sc *scheduler) recoveryHost(a *appPlan, h topology.Home, preferred string) *hostPlan {
 	taken := sc.view.hostsOfOtherCopies(a, h)
 	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(h, to) == "" {
@@ -257,9 +261,9 @@ func (v *meshView) hostsOfOtherCopies(a *appPlan, h topology.Home) (hosts []stri
 	return hosts
 }
 
-// Recovery completes c, a user's request to recover a copy, by choosing what the user left open. If c names no Source, such
-// as a backup or kept data, the source is the newest mirror. If c names no Host, Recovery prefers the host of the source, or
-// else the host that had the copy's data.
+// Recovery validates a user's request to restore a copy, and fills in the defaults. The default source is the newest mirror.
+// The preferred destination is the host that stores the source or, for a backup, the copy's previous host. If that host is
+// unsuitable, the scheduler picks another.
 func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy) (topology.MoveCopy, error) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)

@@ -9,7 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// RecoveryWarnings returns one warning for the user for each risk of the recovery c, as prepared by Recovery.
+// RecoveryWarnings lists the risks of a planned restore, such as newer data existing elsewhere. The request's source and
+// destination must already be filled in.
 func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)
@@ -39,7 +40,8 @@ func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.M
 	return out
 }
 
-// startFromNewerDataRemedy returns the remedy that starts a copy from the data that a warning has just named.
+// startFromNewerDataRemedy builds the advice that follows a "newer data exists" warning. It tells the user which command
+// restores that data instead.
 func startFromNewerDataRemedy(command string, taken time.Time) topology.Remedy {
 	return topology.Remedy{Does: "start from it", Command: command, Harm: topology.HarmWrites, Since: taken}
 }
@@ -81,8 +83,8 @@ func PeerWarnings(s *topology.State, obs topology.Observations, key topology.Cop
 	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; %s", key, restoreAll)}
 }
 
-// ProjectWarnings returns warnings for a copy that is recovered from its mirror. Each names another copy in the same Compose
-// project whose data is unavailable on the same host, and which has a mirror too.
+// ProjectWarnings is used when a Compose service is restored from its mirror. It warns about other services of the project
+// that lost their data on the same host and also have mirrors. The user probably wants to restore them together.
 func ProjectWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(c.App)

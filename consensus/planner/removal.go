@@ -10,8 +10,8 @@ import (
 // DataRemoval describes what has to happen to the data on a live host before the host is removed.
 type DataRemoval struct {
 	Moves []topology.MoveCopy // the moves to begin now
-	Waits string              // the data that the removal waits for; empty if none is left to move
-	Stay  []topology.Unplaced // data that the mesh would lose with the host
+	Waits string              // message that names a pending data move; empty if none is left
+	Stay  []topology.Unplaced // copies whose data cannot move, and would be lost if the host were removed
 }
 
 // Removal plans the next moves of the data on a host. A move that has failed since the drain began is listed in Stay
@@ -42,8 +42,9 @@ func Removal(s *topology.State, obs topology.Observations, host string) (r DataR
 	return r
 }
 
-// dataMoveForHostRemoval returns the move that takes one copy's data off a host that is being removed, or why the data cannot leave. It
-// returns neither if no move needs to begin now. moves and stay are the evacuation plan for the host's placed copies.
+// dataMoveForHostRemoval returns the move that takes one copy's data off a host that is being removed, or why the data
+// cannot leave. It returns neither if no move needs to begin now. The last two arguments are the result of
+// scheduler.evacuate for that host.
 func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, h topology.Home, moves []topology.MoveCopy, stay []topology.Unplaced) (_ []topology.MoveCopy, why string) {
 	key := a.copyKey(h)
 	if x, ok := sc.view.state.Transfer(key); ok {

@@ -19,7 +19,7 @@ type replacementPlanner struct {
 // plan lets healthy replacements take over, and drops those that fail or are obsolete.
 func (p *replacementPlanner) plan(a *appPlan) {
 	for _, c := range slices.Clone(a.replacements) {
-		if len(p.draft.ops)+2 > maxOps { // a takeover is two ops that must be in one command
+		if len(p.draft.ops)+2 > maxOps { // removing the old copy and promoting the new one must fit in one command
 			return
 		}
 		old := a.replacedCopy(c)
@@ -69,8 +69,9 @@ func (a *appPlan) replacedCopy(c *copyPlan) *copyPlan {
 	return old
 }
 
-// allowsReplacements reports whether an app is idle and movable (see isStableStatelessUngrouped), and may run a
-// replacement beside a copy.
+// allowsReplacements reports whether a copy of the app may move by starting its successor before it stops. The app must be
+// stateless and free to change hosts, with no rollout under way. Clustered apps and apps with a stop-first update order are
+// excluded.
 func (a *appPlan) allowsReplacements() bool {
 	return a.isStableStatelessUngrouped() && !a.hasPeers && a.Spec.Update.Order != intent.OrderStopFirst
 }
@@ -82,7 +83,8 @@ func (a *appPlan) isStableStatelessUngrouped() bool {
 		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0
 }
 
-// dropIfLost drops a replacement once its host is lost. The app does not need it.
+// dropIfLost removes a replacement copy once its host is lost. It need not fail over, because the copy that it was meant to
+// replace still exists.
 func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 	switch {
 	case !a.isHostLost(c.host):
@@ -94,9 +96,9 @@ func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 	}
 }
 
-// mayTakeOver reports whether a replacement is healthy and the old copy may stop. A ready copy
-// stops only while all others are healthy. The failure gate does not block a drain, as with
-// stop-first moves: the drain was requested, and the replacement has proved itself.
+// mayTakeOver reports whether a replacement is healthy and the old copy may stop. A ready copy stops only while all others
+// are healthy. The switch also waits while many hosts look unhealthy. A drain is exempt from that wait, because a user
+// requested it and the replacement is known to work.
 func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 	held := p.gate.blocksMoves() && old.host.Drain == topology.DrainNone
 	if !c.healthy || c.host.obs.Suspect || held {
@@ -114,14 +116,14 @@ func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 	}) && (c.countsForMinReady() || p.view.minReadyRefusal(old) == "")
 }
 
-// canBecomeRegular reports whether a replacement with no copy to replace can become a regular copy,
-// because the app has too few.
+// canBecomeRegular reports whether a surge copy can be kept although the move that it was started for is obsolete. It can if
+// it is ready and the app is below its desired count.
 func canBecomeRegular(a *appPlan, c *copyPlan) bool {
 	return c.ready && c.host.Drain == topology.DrainNone && c.Version == a.Version && a.Stable == a.Version &&
 		!a.Stopped && !a.halted && a.Surges() && !a.Spec.PerHost && len(a.copies) < a.want
 }
 
-// makeRegular makes a replacement a regular copy.
+// makeRegular turns a temporary replacement into a permanent copy that counts toward the app's desired count.
 func (p *replacementPlanner) makeRegular(a *appPlan, c *copyPlan) {
 	a.replacements = slices.DeleteFunc(a.replacements, func(x *copyPlan) bool { return x == c })
 	at, _ := findCopy(a.copies, c.N)
@@ -131,7 +133,7 @@ func (p *replacementPlanner) makeRegular(a *appPlan, c *copyPlan) {
 	p.draft.ops = append(p.draft.ops, placementOp{put: &next})
 }
 
-// takeOver makes a replacement a regular copy and removes the old copy.
+// takeOver removes the old copy and makes its replacement permanent.
 func (p *replacementPlanner) takeOver(a *appPlan, c, old *copyPlan) {
 	key := c.Key()
 	move := &topology.Move{Copy: old.Key(), From: old.Host, To: c.Host, Reason: c.Relief.Why, As: &key}
@@ -140,7 +142,8 @@ func (p *replacementPlanner) takeOver(a *appPlan, c, old *copyPlan) {
 	p.draft.ops[len(p.draft.ops)-1].move = move
 }
 
-// start places a replacement on a host that accepts it. The new copy stays off the hosts in avoid for a while.
+// start places a replacement copy on the target host. The new copy remembers hostsToAvoid, so that it is not moved to those
+// hosts for a while.
 func (p *replacementPlanner) start(a *appPlan, n *placementNeed, to *hostPlan, r topology.Relief, avoid []string) {
 	next := n.placeOn(to, a.Version)
 	r.Why = topology.Clip(r.Why)

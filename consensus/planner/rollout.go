@@ -105,14 +105,13 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 	if !failing && !unseen && a.Rollout.Reason != "" && a.Rollout.Phase != topology.PhaseSmoke && a.Rollout.Waits == 0 {
 		r := a.Rollout
 		r.Reason = ""
-		p.draft.setRollout(a, topology.SetRollout{Rollout: r}) // on_failure forward: the failed copy has recovered
+		p.draft.setRollout(a, topology.SetRollout{Rollout: r}) // the failed copy has recovered, so clear the error and let the rollout continue
 	}
 }
 
-// resumeIfHealthy resumes a change that is on hold once all copies have the version and are healthy, so that the change can
-// end. There are two exceptions. A rollout of an unproved version stays on hold, because on_failure = hold leaves that
-// decision to a user. So does one that stopped at its smoke checks, because healthy copies do not show that those checks
-// would pass.
+// resumeIfHealthy resumes a rollout that was paused by a failure, once all copies are updated and healthy. It never resumes
+// an upgrade to a new version, because on_failure = hold leaves that decision to a user. It also never resumes after a
+// failed smoke check, which can fail even when all copies are healthy.
 func (p *rolloutPlanner) resumeIfHealthy(a *appPlan) {
 	r := a.Rollout
 	if r.Outcome != topology.OutcomeHeld || r.Phase == topology.PhaseSmoke || r.Failed != "" || a.Stopped || a.OnTrial() {
@@ -192,7 +191,7 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 		return
 	}
 	if a.Spec.PerHost && len(a.copies) == 0 && !slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting }) {
-		return // the app has no copy only because no host has reported yet
+		return // no host has reported yet, so having zero copies does not mean that the rollout is done
 	}
 
 	switch a.Rollout.Phase {
@@ -223,8 +222,8 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 	}
 }
 
-// continueAfterAllHealthy takes the next step of a rollout whose copies are all healthy. An unproved version first gets its
-// smoke checks. After that, a blue-green update switches to the new copies, and any other rollout ends.
+// continueAfterAllHealthy takes the next step of a rollout whose copies are all healthy. A new version first gets its smoke
+// checks. After that, a blue-green update switches to the new copies, and any other rollout ends.
 func (p *rolloutPlanner) continueAfterAllHealthy(a *appPlan) {
 	smoke := slices.ContainsFunc(a.Spec.Checks, func(c intent.Check) bool { return c.Type == intent.CheckSmoke })
 	if smoke && a.Rollout.Phase != topology.PhaseSmoke && a.Stable != a.Version {

@@ -44,8 +44,10 @@ func (p *rolloutPlanner) step(a *appPlan) {
 type changePriority int
 
 const (
-	priorityBroken  changePriority = iota // not ready, at neither the current nor the stable version; others may depend on it
-	priorityUnready                       // not ready
+	// priorityBroken is for an unready copy that runs an abandoned version, as after a rollback. It goes first, because
+	// other copies may need it to become ready.
+	priorityBroken  changePriority = iota
+	priorityUnready                // not ready
 	priorityReady
 )
 
@@ -92,8 +94,8 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 		return
 	}
 
-	// A broken copy may return to the stable version even if the disruption budget is spent, because the unhealthy copies
-	// that use up the budget may depend on it.
+	// Reverting a broken copy to the stable version ignores the limit on concurrent updates. Other copies may be unhealthy
+	// only because this one is broken, so waiting for them could deadlock.
 	repairs := c.changePriority() == priorityBroken && a.Version == a.Stable
 	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.exposed >= a.maxCopiesOnUnprovedVersion()) || p.draft.isFull() || c.ready && !a.mayStopReadyCopy(t) {
 		return

@@ -14,7 +14,7 @@ type score struct {
 	spread              int     // the app's copies on all hosts with this host's value of the place.spread label
 	emptyMounts         int     // mounted directories that have no files on this host
 	copiesHere          float64 // copies of the app on this host; a preferred host counts as having one fewer
-	newHere             int     // 0 if the copy ran here before and its files are present
+	newHere             int     // 1 if the copy is new to this host; 0 if it ran here before and its files remain
 	separatedNeighbours int     // services of the same Compose project that would be on other hosts
 	load                float64
 	name                string
@@ -79,7 +79,9 @@ func (a *appPlan) localScore(n *placementNeed, h *hostPlan) score {
 	case n.group != nil:
 		g := n.group.score(h)
 		s.emptyMounts, s.copiesHere, s.separatedNeighbours = g.emptyMounts, g.copiesHere, g.separatedNeighbours
-	case a.hasPeers: // spreading matters most for peers, so empty mounts go into a lower-ranked field
+	// For a clustered app, spreading the copies matters more than finding files in mounted directories. Store that count in
+	// a field that is compared later.
+	case a.hasPeers:
 		s.separatedNeighbours = a.countEmptyMounts(h)
 	default:
 		s.emptyMounts, s.separatedNeighbours = a.countEmptyMounts(h), a.countProjectAppsElsewhere(h)

@@ -8,8 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// rankRoles ranks each copy that a check selects for a port, such as a database primary. The fewer copies share a
-// role, the higher the rank, so a primary outranks the replicas behind another port. In a tie the earlier check wins.
+// rankRoles sets roleRank for each copy, so that primaries can be stopped last. A health check can give a copy a role, such
+// as primary or read replica. The fewer copies share a role, the higher it ranks. In a tie, the check that is declared first
+// wins.
 func (a *appPlan) rankRoles() {
 	checks := a.Spec.Checks
 	if a.OnTrial() { // the new version may name the port differently
@@ -26,7 +27,8 @@ func (a *appPlan) rankRoles() {
 	}
 }
 
-// selectedCopies returns the ready copies that a check selects to serve a port.
+// selectedCopies returns the ready copies that receive a port's traffic because they pass its role check, such as a test for
+// being the database primary.
 func (a *appPlan) selectedCopies(port string) []*copyPlan {
 	return slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return !c.ready || !slices.Contains(c.obs.Selected.Ports(), port) })
 }
@@ -39,17 +41,17 @@ func (a *appPlan) sortPrimariesLast(copies []*copyPlan) []*copyPlan {
 	return slices.SortedStableFunc(slices.Values(copies), func(x, y *copyPlan) int { return cmp.Compare(x.roleRank, y.roleRank) })
 }
 
-// mustWaitForSecondaries reports whether a copy with a role, such as a primary, must wait before it is stopped. It waits
-// while a lower-ranked copy is not healthy yet, or is itself due to be stopped. The role then fails over only once, to a
-// copy that keeps running. The predicate due may be nil.
+// mustWaitForSecondaries reports whether stopping a primary should be delayed, so that it fails over only once. It waits
+// until the app's secondaries are healthy. If the optional callback is given, it also waits while any secondary has yet to
+// be stopped itself.
 func (c *copyPlan) mustWaitForSecondaries(due func(*copyPlan) bool) bool {
 	return c.roleRank > 0 && slices.ContainsFunc(c.app.copies, func(x *copyPlan) bool {
 		return x.roleRank < c.roleRank && !x.isIgnoredByBudget() && !x.isFailing() && (!x.healthy || due != nil && due(x))
 	})
 }
 
-// maintenanceOrder sorts hosts for a maintenance. In a reboot, the more apps have their highest-ranked copy (such as a
-// primary) on a host, the later that host comes. The leader is last.
+// maintenanceOrder sorts hosts for a rolling reboot or upgrade. The Raft leader is always last. For a reboot, the other
+// hosts are sorted by how many primaries they run, fewest first.
 func (v *meshView) maintenanceOrder(step topology.MaintenanceStep, hosts []string) []string {
 	roles := map[string]int{}
 	for _, a := range v.apps {
@@ -62,8 +64,9 @@ func (v *meshView) maintenanceOrder(step topology.MaintenanceStep, hosts []strin
 	return MaintenanceSequence(slices.SortedStableFunc(slices.Values(hosts), func(x, y string) int { return roles[x] - roles[y] }), v.obs.Leader)
 }
 
-// selectedPorts lists, as APP.PORT, the ports of the given apps whose serving copy is selected by a check, as for a database
-// primary. hasSelectedCopy chooses between the ports that have such a copy now and those that have none.
+// selectedPorts lists the given apps' ports that route only to copies with a certain role, such as a database primary. If
+// roleFilled is true, it returns the ports that currently have such a copy. Otherwise it returns those that have none. Each
+// entry has the form APP.PORT.
 func (v *meshView) selectedPorts(apps map[string]int, hasSelectedCopy bool) (ports []string) {
 	for _, a := range v.apps {
 		for _, port := range a.Spec.SelectedPorts() {

@@ -38,7 +38,8 @@ func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 		}
 		return
 	}
-	// The revision is a unique id for this run, because recording it raises the revision.
+	// Use the current revision as the id of this smoke test. Every committed change raises the revision, so no later test
+	// can get the same id.
 	r.SmokeN, r.SmokeID = set[i].N, p.view.state.Revision()
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 }

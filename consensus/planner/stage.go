@@ -11,27 +11,29 @@ import (
 )
 
 const (
-	// stageReportWait is how long the planner waits for all hosts to report on a new reflex rule, before it picks the first
-	// host to try the rule.
+	// stageReportWait is how long the planner waits for all hosts to confirm that they have received a new self-healing
+	// rule. After that, it picks a canary host anyway.
 	stageReportWait = 5 * time.Second
-	// failureAttributionWindow is how long after a staged reflex's action a failure of the host is attributed to that reflex. It
-	// covers gossip's detection time with a margin.
+	// If a host fails within failureAttributionWindow after a new self-healing rule acted on it, the rule is assumed to be
+	// the cause. The window covers gossip's detection time with a margin.
 	failureAttributionWindow = time.Minute
-	// stageDivisor sizes the second stage of a reflex's rollout if zones cannot be used: the stage covers 1/stageDivisor of
+	// stageDivisor sizes the second stage of a rule's rollout if zones cannot be used: the stage covers 1/stageDivisor of
 	// the hosts.
 	stageDivisor = 10
-	// labelZone is the host label whose value selects the hosts of the second stage.
+	// labelZone is the host label that names a host's zone. A new self-healing rule is enabled on one host first, and then
+	// in that host's zone.
 	labelZone = "zone"
 )
 
-// reflexStagePlanner rolls a new reflex out to more hosts in stages, or reverts it.
+// reflexStagePlanner rolls out new self-healing rules (reflexes) gradually: to one host, then to some, then to all. It
+// reverts a rule that causes harm.
 type reflexStagePlanner struct {
 	view  *meshView
 	gate  *failureGate
 	draft *draft
 }
 
-// plan advances or reverts each staged reflex by at most one step.
+// plan advances or reverts the rollout of each new self-healing rule by at most one step.
 func (p *reflexStagePlanner) plan() {
 	for _, st := range p.view.state.Stages() {
 		if st.Reach == topology.ReachTaken {
@@ -48,13 +50,13 @@ func (p *reflexStagePlanner) plan() {
 	}
 }
 
-// StageWait is the reason why a staged reflex waits.
+// StageWait says why the gradual rollout of a self-healing rule is waiting.
 type StageWait struct {
 	Rule string
 	Why  string
 }
 
-// nextStage returns the next step of a staged reflex, or the reason why it waits.
+// nextStage returns the next step in the gradual rollout of a self-healing rule, or the reason to wait.
 func (p *reflexStagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, string) {
 	if why := p.revertReason(st); why != "" {
 		return &topology.SetStage{Reach: topology.ReachTaken, First: st.First, Why: why}, ""
@@ -77,7 +79,7 @@ func (p *reflexStagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, 
 		return p.firstStage(st)
 	}
 
-	// Each stage has to last for the bake time before the reflex reaches more hosts.
+	// Wait for the bake time to pass before enabling the rule on more hosts.
 	if left := bake - p.view.obs.Staged[st.Step]; left > 0 {
 		p.draft.wakeAfter(left)
 		return nil, fmt.Sprintf("goes on after %s of calm", bake)
@@ -94,14 +96,14 @@ func (p *reflexStagePlanner) nextStage(st *topology.Stage) (*topology.SetStage, 
 	return &topology.SetStage{Reach: topology.ReachDone}, ""
 }
 
-// isFrozen reports whether a freeze keeps the reflex from acting. Its rollout must then wait, because a stage without
-// failures would prove nothing.
+// isFrozen reports whether an operator has suspended automatic actions for the mesh or for the rule's app. The rule's
+// rollout must then wait, because a rule that cannot act is not being tested.
 func (p *reflexStagePlanner) isFrozen(st *topology.Stage) bool {
 	app, _, belongsToApp := strings.Cut(st.Rule, "/")
 	return p.view.obs.Freeze.All || belongsToApp && p.view.obs.Freeze.Covers(app)
 }
 
-// revertReason returns why a staged reflex must be reverted, or "".
+// revertReason returns why a self-healing rule that is being rolled out must be reverted, or "".
 func (p *reflexStagePlanner) revertReason(st *topology.Stage) string {
 	for _, h := range p.view.hosts {
 		if !st.InForce(h.Name) {
@@ -111,7 +113,8 @@ func (p *reflexStagePlanner) revertReason(st *topology.Stage) string {
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != "" {
 				return topology.Clip("host " + h.Name + ": " + o.Trouble)
 			}
-			// A recent report shows that the host is back after the repair, even if gossip still says otherwise.
+			// Revert the rule if a host went silent while running the rule's repair action. Gossip may be slow to see the
+			// host return, so its reports to the leader must be missing too.
 			silent := h.isUnhealthy() && !h.obs.Left && h.obs.ReportAge >= topology.MissedReport
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Repairing && silent {
 				return "host " + h.Name + " has gone silent, right after the reflex repaired it"
@@ -160,7 +163,7 @@ func (p *reflexStagePlanner) candidates(st *topology.Stage) (list []*hostPlan) {
 	return list
 }
 
-// stagedReflexReport returns the host's report on a staged reflex, if there is one.
+// stagedReflexReport returns the host's report on a self-healing rule that is being rolled out, if there is one.
 func (h *hostPlan) stagedReflexReport(st *topology.Stage) (topology.StageObs, bool) {
 	i := slices.IndexFunc(h.obs.Stages, func(o topology.StageObs) bool { return o.Rule == st.Rule && o.Begun == st.Begun })
 	if i < 0 {
@@ -169,14 +172,15 @@ func (h *hostPlan) stagedReflexReport(st *topology.Stage) (topology.StageObs, bo
 	return h.obs.Stages[i], true
 }
 
-// hasReflexTarget reports whether the host has reported something that a staged reflex applies to, such as a copy or a disk.
+// hasReflexTarget reports whether the host has something that a new self-healing rule applies to, such as a matching copy or
+// disk.
 func (h *hostPlan) hasReflexTarget(st *topology.Stage) bool {
 	o, _ := h.stagedReflexReport(st)
 	return o.Has
 }
 
-// stageWithoutLostHosts returns the command that restarts the current stage of a reflex's rollout without its lost or
-// removed hosts, which cannot test the reflex. It returns nil if no host is missing.
+// stageWithoutLostHosts removes unreachable and deleted hosts from those that are trying out a new rule. The returned
+// command restarts the current rollout stage with the remaining hosts. It is nil if no host is missing.
 func (p *reflexStagePlanner) stageWithoutLostHosts(st *topology.Stage) *topology.SetStage {
 	left := slices.DeleteFunc(slices.Clone(st.Hosts), func(host string) bool {
 		h, ok := p.view.byName[host]
@@ -191,8 +195,9 @@ func (p *reflexStagePlanner) stageWithoutLostHosts(st *topology.Stage) *topology
 	return &topology.SetStage{Reach: st.Reach, Hosts: left, First: st.First, Zone: st.Zone}
 }
 
-// secondStage chooses the hosts for the second stage of a reflex: those in the first host's zone. If there is no zone,
-// or the zone has one host or all, it chooses a tenth of the hosts. It returns nil if that adds no host.
+// secondStage chooses the hosts that get a new rule after the single canary host. Normally these are the hosts in the
+// canary's zone. It takes a tenth of all hosts instead if the zone is unset, contains only the canary, or covers the whole
+// mesh. It returns nil if no host would be added.
 func (p *reflexStagePlanner) secondStage(st *topology.Stage) *topology.SetStage {
 	first, ok := p.view.byName[st.First]
 	if !ok {

@@ -64,7 +64,8 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 	return list
 }
 
-// statusBuilder builds the status of apps from a view that no decision has changed.
+// statusBuilder builds the status of apps. It needs a fresh meshView, because planning modifies the view with changes that
+// are not committed yet.
 type statusBuilder struct {
 	view      *meshView
 	scheduler *scheduler
@@ -210,14 +211,14 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		cs.State = topology.CopyStopped
 	case !c.reported:
 		cs.Why = cmp.Or(cs.Why, "waiting for host "+c.Host+" to take it up")
-	case !c.reportCurrent && !c.isStoppedByUser() && cs.State == topology.CopyStopped: // the report is from before the order to start
+	case !c.reportCurrent && !c.isStoppedByUser() && cs.State == topology.CopyStopped: // the report predates the instruction to start
 		cs.State = topology.CopyPending
 	}
 	return cs
 }
 
-// appState returns an app's state and reason. An app is steady only if the declared version is
-// proved and all wanted copies are healthy at it.
+// appState returns an app's state and the reason for it. An app is steady only if its rollout has finished and all desired
+// copies are up to date and ready.
 func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	shortfall := ""
 	if st.Ready < st.Want {
@@ -249,7 +250,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.allCopies()) || outdated > 0:
 		return topology.AppDegraded, shortfall
 	case a.isChanging():
-		return topology.AppRolling, shortfall // every copy is ready, but not for healthy_for yet
+		return topology.AppRolling, shortfall // all copies are ready, but must stay so for a while before the rollout ends
 	case a.Rollout.Outcome == topology.OutcomeRolledBack && !a.Rollout.Dismissed:
 		return topology.AppSteady, "version " + a.Rollout.Failed + " was rolled back: " + a.Rollout.Reason
 	case st.AllDone():
@@ -290,7 +291,8 @@ func countText(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// markCopiesUnableToLeave marks the copies that a decision found unable to leave their hosts.
+// markCopiesUnableToLeave transfers from the planner's result to each copy the reason, if any, why it is stuck on a draining
+// host.
 func (sb *statusBuilder) markCopiesUnableToLeave(d Decision) {
 	why := map[topology.CopyKey]string{}
 	for _, u := range d.Stays {

@@ -44,7 +44,9 @@ func (p *surgePlanner) cannotStay(a *appPlan, c *copyPlan) bool {
 			p.draft.wakeAfter(a.grace - c.host.obs.ReportAge)
 			return false
 		}
-		if !a.replacesLost && !a.isChanging() { // disconnect = keep does not apply in a rollout, which would stall on the lost host
+		// An app with disconnect = keep normally waits for a lost host to return. During a rollout, drop the surge copy
+		// anyway, or the rollout would stall.
+		if !a.replacesLost && !a.isChanging() {
 			return false
 		}
 		if p.gate.blocksMoves() {
@@ -104,7 +106,7 @@ func (c *copyPlan) hasPortConflict() bool {
 	return false
 }
 
-// grow begins the surge copies that the rollout calls for.
+// grow starts as many surge copies as the rollout needs.
 func (p *surgePlanner) grow(a *appPlan) {
 	switch {
 	case !a.isTestingNewVersion() || a.Stopped || a.awaitedJob != nil:
@@ -117,10 +119,12 @@ func (p *surgePlanner) grow(a *appPlan) {
 	}
 }
 
-// wantedSurgeCopies returns how many surge copies a rolling update should have. In the canary phase, that is the number of canaries
-// that are not regular copies. Afterwards it is the number of ready copies left to update, up to update.parallel.
+// wantedSurgeCopies returns how many surge copies a rolling update should have. In the canary phase, it is the canary count
+// minus the copies already updated in place. Afterwards it is the number of ready copies left to update, capped at
+// update.parallel.
 func (a *appPlan) wantedSurgeCopies() int {
-	// A surge copy of a program that exits would do its work twice, and has no requests to take over.
+	// Use no surge copies for an app that does its work and then exits. An extra copy would repeat that work, and there is
+	// no traffic to keep serving.
 	if a.Spec.Restart.On != "" && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done }) {
 		return 0
 	}
@@ -144,8 +148,8 @@ func (a *appPlan) wantedSurgeCopies() int {
 	return min(a.parallel, ready)
 }
 
-// growTo adds surge copies until there are limit of them. It normally stops early at the maximum of copies that may run an
-// unproved version. If required is true, as in a blue-green update, it ignores that maximum and reports a lack of capacity.
+// growTo adds surge copies until the app has targetCount of them. A rolling update stops early when its current batch is
+// full. A blue-green update sets needAll, which ignores the batch size and reports any lack of capacity.
 func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
 	for len(a.surge) < limit && !p.draft.isFull() {
 		if !required && a.countDisruptions().exposed >= a.maxCopiesOnUnprovedVersion() {
@@ -161,7 +165,9 @@ func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
 		h := p.scheduler.choose(need)
 		if h == nil {
 			a.noSurgeCapacity = true
-			if required && limit-len(a.surge) > a.countCopiesWithNoHost() { // the green set may lack as many copies as the blue set has without a host
+			// If some old (blue) copies have no host either, tolerate the same shortfall among the new (green) ones. Report
+			// only a larger one.
+			if required && limit-len(a.surge) > a.countCopiesWithNoHost() {
 				p.draft.recordNoCapacity(a, need, "the second set waits for it; "+p.scheduler.refusal(need))
 			}
 			return
@@ -176,8 +182,9 @@ func (p *surgePlanner) add(a *appPlan, n *placementNeed, h *hostPlan) {
 	p.draft.add(a, next)
 }
 
-// freeNumber returns a number for a new surge copy that is unused, even by a leftover process (an orphan). A blue-green
-// update takes the lowest one, and a rolling update takes one above those of the regular copies.
+// freeNumber returns an unused index for a new surge copy. It skips indexes whose previous process may still be running. A
+// blue-green update takes the lowest free index. A rolling update starts searching after the highest index of the app's
+// permanent copies.
 func (p *surgePlanner) freeNumber(a *appPlan) (int, bool) {
 	n := 0
 	if k := len(a.copies); k > 0 && !a.BlueGreen() {

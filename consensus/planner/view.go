@@ -14,12 +14,12 @@ import (
 // Thresholds for decisions. The caller measures the times, and passes them in Observations.
 const (
 	lateReportAge = 3500 * time.Millisecond // age from which a host's last report counts as late, though not yet as missed
-	gateOpenDelay = 2 * time.Minute         // how long few enough hosts must be unhealthy before a shut failure gate reopens
+	gateOpenDelay = 2 * time.Minute         // after a mass failure, how long the mesh must be stable before moves resume
 	maxOps        = 500                     // the most placements that one decision changes
 )
 
-// meshView joins the state with the observations. A draft updates it with every change it
-// records, so that later steps of a decision see the earlier ones.
+// meshView is the planner's working model of the cluster. It combines the Raft state with the hosts' reports. Each planned
+// change is applied to it at once, so that later planning steps see the earlier ones.
 type meshView struct {
 	state       *topology.State
 	obs         topology.Observations
@@ -66,7 +66,7 @@ type hostPlan struct {
 // appPlan is an app with its copies.
 type appPlan struct {
 	*topology.AppEntry
-	copies             []*copyPlan // regular copies, by number
+	copies             []*copyPlan // the app's copies, excluding surge copies, sorted by number
 	surge              []*copyPlan // surge copies other than replacements, by number
 	replacements       []*copyPlan // surge copies that will take over from moving copies, sorted by number
 	halted             bool        // no copy is changed: the rollout is held, or has just failed
@@ -82,14 +82,16 @@ type appPlan struct {
 
 	traffic *newVersionTraffic // request and error counts of the new version; nil if max_error_rate does not apply
 
-	awaitedJob         *appPlan // the job, or app without its certificate, that the new version waits for; may be nil
-	missingCertificate string   // the DNS name whose certificate the version lacks
-	afterListChecked   bool     // findAwaitedJob has already checked this app's dependencies
+	// awaitedJob is what blocks the new version from starting, or nil. It is either an unfinished job, or an app that is
+	// waiting for its TLS certificate.
+	awaitedJob         *appPlan
+	missingCertificate string // the DNS name whose certificate the version lacks
+	afterListChecked   bool   // findAwaitedJob has already checked this app's dependencies
 
-	unplaceable    int               // copies without a placement that no host takes; see markCopiesWithNoHost
-	unplaceableWhy string            // why no host takes the copies counted in unplaceable
-	noHostReasons  map[string]string // by version: why no other host takes a copy from a lost host
-	lostOnTrial    []string          // hosts that became unavailable before their copies had proved the new version
+	unplaceable    int               // number of missing copies that cannot be scheduled on any host
+	unplaceableWhy string            // why the missing copies cannot be scheduled
+	noHostReasons  map[string]string // cached reasons why a copy cannot fail over, keyed by app version
+	lostOnTrial    []string          // hosts that were lost before the new version became healthy on them
 
 	parallel int
 	// update.healthy_for and update.deadline
@@ -99,14 +101,16 @@ type appPlan struct {
 	spreadCache          map[string]int // cached result of copiesBySpreadDomain
 	fits                 []*hostFit     // cached results of the placement expressions, indexed by hostPlan.labelSet
 	lease                lease          // set only for a singleton
-	unnamedHostFit       *hostFit       // the refusal for any host not named in place.host; nil if the app names no host
-	workerFit            *hostFit       // the refusal for all workers; nil if the app may run on workers
+	// If the app is pinned to named hosts, unnamedHostFit is the placement result that rejects all others. Otherwise it is
+	// nil.
+	unnamedHostFit *hostFit
+	workerFit      *hostFit // placement result that rejects worker hosts; nil if the app may run on them
 	antiAffinityState
 
 	group         *groupPlan // nil if the app is in no group
 	ownsNamespace bool       // another app runs in this app's network namespace
 
-	neighbours []*appPlan // services of the same Compose project with data; see findProjectNeighbours
+	neighbours []*appPlan // stateful services in the same Compose project, preferably kept on one host
 	dataTarget *hostPlan  // the host to which the app's data is about to move
 
 	memberTargets map[int]*hostPlan // destination hosts of data transfers, by copy number; nil if the app has no quorum
@@ -165,9 +169,11 @@ type copyPlan struct {
 	reported      bool // the host reports the copy, at any generation
 	reportCurrent bool // the host reports the copy's current generation
 	ready         bool
-	healthy       bool   // ready for healthy_for; in a rolling update with max_error_rate, also within that rate
+	// healthy is true once the copy has stayed ready for the time set in update.healthy_for. During a rolling update, the
+	// new version must also meet max_error_rate, if that is set.
+	healthy       bool
 	done          bool   // the copy has exited with 0 under restart.on = "failure", and counts as healthy
-	changed       bool   // changed by this decision
+	changed       bool   // the current planning pass has already changed this copy
 	runEnded      bool   // the copy's job run has ended, so it reserves no resources
 	noPlaceReason string // why no host runs the copy now or soon; see markCopiesWithNoHost
 	stayReason    string // why the copy cannot leave its draining host
@@ -176,7 +182,7 @@ type copyPlan struct {
 	returnsAfterReboot bool     // the copy is to move back to a host that has rebooted, named in Goal
 
 	roleRank      int    // importance of the copy's role, such as primary; 0 if it has none; see rankRoles
-	stopPermitted bool   // the leader has allowed a reflex rule to stop the copy
+	stopPermitted bool   // the leader has allowed a host's self-healing rule to stop the copy
 	minReadyWait  string // why update.min_ready keeps the copy running
 }
 

@@ -20,8 +20,7 @@ func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.Parted
 	return slices.DeleteFunc(list, func(p topology.PartedVolume) bool { return p.MovedTo != "" })
 }
 
-// PartedBy returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec,
-// next.
+// PartedBy returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec.
 func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 	dirs := next.VolumeDirs()
 	_, hasFirst := a.Home(0)
@@ -35,7 +34,9 @@ func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && firstNonzeroCopyWithFiles(a, name) > 0:
 			parted.Copy = topology.CopyKey{App: next.Name, N: firstNonzeroCopyWithFiles(a, name)}.String()
 			parted.From = topology.CopyKey{App: next.Name}.String()
-		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0): // a volume without a path is STATE_DIR, which is kept while the app has any volume
+		// The new spec drops this volume. A volume without a mount path is special: it stands for the app's state directory,
+		// which is kept as long as any volume remains.
+		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0):
 		case (next.Once || next.Schedule != "") && !a.IsJob() && !hasFirst:
 			parted.Copy = topology.CopyKey{App: next.Name, N: a.Homes[0].N}.String()
 		case len(covered) == 0 && parted.Path != "" && next.Volumes[name].Path != parted.Path:
@@ -59,8 +60,8 @@ func firstNonzeroCopyWithFiles(a topology.App, volume string) int {
 	return 0
 }
 
-// pathsHiddenByNewVolumes returns the paths at which a new volume would hide files of volume v, because it is mounted inside v or
-// at v's former path.
+// pathsHiddenByNewVolumes returns the paths at which new volumes would hide the files of an existing one. That happens if
+// they are mounted inside it, or at its former path.
 func pathsHiddenByNewVolumes(v topology.PartedVolume, before, next intent.App) (list []topology.PartedVolume) {
 	outer := next.Volumes[v.Volume].Path
 	for _, other := range slices.Sorted(maps.Keys(next.Volumes)) {
@@ -73,8 +74,9 @@ func pathsHiddenByNewVolumes(v topology.PartedVolume, before, next intent.App) (
 	return list
 }
 
-// filesLeftByRollbackText returns a suffix for the reason of an automatic rollback. The suffix names the files that the stable
-// version does not see. The rollback proceeds anyway, because that version never needed them.
+// filesLeftByRollbackText returns a note for the message of an automatic rollback, or "". The failed version may have added
+// volumes that the old version does not mount. The note tells the user where their files remain. They do not block the
+// rollback, because the old version never needed them.
 func filesLeftByRollbackText(a topology.App) string {
 	var left []string
 	for _, p := range PartedBy(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
@@ -97,15 +99,16 @@ func nonEmptyVolumes(a topology.App) []string {
 	})
 }
 
-// fileWarnings warns of changes that affect an app's files although it keeps its volumes: another user, or a volume
-// that hides host files.
+// fileWarnings warns of two changes that affect an app's files. Running the app as a different Unix user changes their
+// owner. Adding a volume hides the host's files at its mount path.
 func fileWarnings(s *topology.State, in intent.Intents) (lines []string) {
 	for _, next := range in.Apps {
 		a, exists := s.App(next.Name)
 		if a.Spec.Run.User != next.Run.User && len(nonEmptyVolumes(a)) > 0 {
 			lines = append(lines, fmt.Sprintf("app %s gets another user, who becomes the owner of the former user's files in its volumes", next.Name))
 		}
-		if !exists || next.Run.Image != "" { // a new volume of an image starts with the image's files, so it hides nothing
+		// Container apps need no warning, because a new volume is prefilled with the image's files at that path.
+		if !exists || next.Run.Image != "" {
 			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(next.Volumes)) {

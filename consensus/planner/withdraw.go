@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// withdrawTrafficFromNextCopies stops new connections to the old copies that the rollout expects to update within
-// stop.delay. Their stop delay then overlaps with the healthy_for wait of the new copies. It leaves as many copies serving
-// as update.order promises, and at least one healthy copy.
+// withdrawTrafficFromNextCopies speeds up a rollout by draining connections from the next old copies ahead of time. They
+// drain while the current batch is still becoming healthy, instead of afterwards. Enough copies keep serving for the app's
+// update strategy, and at least one of them is healthy.
 func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
 	delay := a.Spec.StopDelay().Std()
 	if delay == 0 || !a.mayWithdrawTrafficEarly() {
@@ -45,8 +45,9 @@ func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
 	}
 }
 
-// mayWithdrawTrafficEarly reports whether old copies may lose their traffic early. That requires a rolling update whose pace
-// depends only on healthy_for, and which has surge copies or is declared stop-first.
+// mayWithdrawTrafficEarly reports whether old copies may start draining connections before their turn in the rollout. That
+// is safe only in a simple rolling update, where the time of the next batch is predictable. The app must also have surge
+// copies, or accept reduced capacity through a stop-first update order.
 func (a *appPlan) mayWithdrawTrafficEarly() bool {
 	return a.isTestingNewVersion() && a.Rollout.Phase == topology.PhaseRolling && a.Rollout.Reason == "" &&
 		(len(a.surge) > 0 || a.stopsFirst()) && !a.Spec.PerHost && a.traffic == nil && a.minReady == 0 && !a.hasSelectedCopy
@@ -54,7 +55,8 @@ func (a *appPlan) mayWithdrawTrafficEarly() bool {
 
 func (a *appPlan) stopsFirst() bool { return a.Spec.Update.Order == intent.OrderStopFirst }
 
-// becomesHealthyWithin reports whether a copy is about to become healthy at its first attempt.
+// becomesHealthyWithin reports whether a ready copy is on track to count as healthy within the given time. It returns false
+// for a copy that has restarted or flapped.
 func (c *copyPlan) becomesHealthyWithin(d time.Duration) bool {
 	return c.countsForMinReady() && c.obs.Restarts == 0 && c.obs.BestReady <= c.obs.ReadyFor && c.obs.ReadyFor+d >= c.app.healthyFor
 }

@@ -5,38 +5,40 @@ import (
 	"time"
 )
 
-// The action budget (S7) limits the mesh to Budget mesh-wide actions in any BudgetWindow. Before a host acts, the
-// leader commits a Loan, which grants the host a budget token. An unspent token expires with its loan. A token becomes
-// free again one window after the last moment at which it could have been spent. A partition can waste budget but never
-// exceed it.
+// The action budget (S7) is a mesh-wide rate limit on automatic actions such as drains and evictions. Each action costs one
+// token. A host asks the leader for tokens before it acts, and the leader commits the grant to the Raft log. Grants expire.
+// A token can be granted again one BudgetWindow after the last moment at which it could have been spent. A network partition
+// can therefore waste tokens, but cannot break the limit.
 const (
 	BudgetWindow = 10 * time.Minute
-	// LoanTime is how long a host may spend the budget tokens that it was granted. The host measures this time on its
-	// boot clock, starting before it sends the request.
+	// LoanTime is how long granted tokens stay valid. The host counts this time on its uptime clock, starting just before it
+	// asks for the tokens.
 	LoanTime = 2 * time.Minute
-	// maxLoanTime is the longest validity that a log entry may give to budget tokens.
+	// maxLoanTime is the upper limit on the validity period of a grant. Commands that ask for more are rejected.
 	maxLoanTime = time.Hour
 )
 
-// Budget returns how many budget tokens, and so mesh-wide actions, a mesh of the given size has per BudgetWindow.
+// Budget returns how many automatic mesh-wide actions are allowed per BudgetWindow: one for every 20 hosts, and at least
+// one.
 func Budget(hosts int) int { return max(1, hosts/20) }
 
-// Loan is a grant of budget tokens to a host. Each token pays for one mesh-wide action.
+// Loan records that the leader has allowed a host a number of rate-limited automatic actions. Each token allows one action.
 type Loan struct {
 	ID     uint64        `json:"id"` // log index of the grant
 	Host   string        `json:"host"`
-	Boot   string        `json:"boot"` // the host's boot id, as a reboot voids the loan; empty if the leader itself acted
+	Boot   string        `json:"boot"` // the host's boot id, since a reboot voids the grant; empty for the leader's own actions
 	Tokens int           `json:"tokens"`
-	Time   time.Duration `json:"time"` // how long the host may spend the tokens; see LoanTime
-	// Used is the number of tokens that have paid for commands.
+	Time   time.Duration `json:"time"` // how long the tokens stay valid; see LoanTime
+	// Used counts the tokens that committed commands, such as a drain or an eviction, have consumed so far.
 	Used int `json:"used,omitempty"`
-	// Settled is the log index at which the host settled the loan or used its last token. From then on, Tokens is the
-	// number of spent tokens. Settled is 0 while the loan is open.
+	// Settled is the log index at which the grant was closed, or 0 while it is open. A grant closes when the host asks for
+	// that or uses its last token. Closing it lowers Tokens to the number actually spent.
 	Settled uint64 `json:"settled,omitempty"`
 }
 
-// Lend is the command that grants budget tokens to a host. It is rejected if too few tokens are free. Returned lists
-// the earlier loans whose tokens are free again; the command carries them because only the leader knows their ages.
+// Lend is the command that gives a host tokens for rate-limited automatic actions. It is rejected if too few tokens are
+// free. The Returned field holds the ids of earlier grants that have aged out of the rate limit's window. The leader
+// supplies them, because only it tracks the age of grants.
 type Lend struct {
 	Host     string        `json:"host"`
 	Boot     string        `json:"boot"`
@@ -45,20 +47,20 @@ type Lend struct {
 	Returned []uint64      `json:"returned,omitempty"`
 }
 
-// SettleLoan closes a grant of budget tokens and records how many the host has spent. The unspent tokens become free at
-// once.
+// SettleLoan is the command by which a host reports how many of its granted tokens it has spent, and gives up the rest.
+// Other hosts can have the unspent tokens at once.
 type SettleLoan struct {
 	ID    uint64 `json:"id"`
 	Host  string `json:"host"`
 	Spent int    `json:"spent"`
 }
 
-// Loans returns the grants of budget tokens that still count against the action budget, ordered by id. A change of
-// loans raises neither the revision nor the index of any host's assignments.
+// Loans returns the token grants that still count against the rate limit on automatic actions, ordered by id. Grants can
+// change while the state's revision stays the same. Such a change sends no new assignments to hosts.
 func (s *State) Loans() []Loan { return s.loans }
 
-// budgetLedger holds the grants of budget tokens, ordered by id. Several states share the slice, so the methods replace
-// it and never write to it.
+// budgetLedger lists the token grants that count against the rate limit on automatic actions, ordered by id. It is
+// copy-on-write, because older State values share the slice.
 type budgetLedger []Loan
 
 // tokensInUse returns the number of budget tokens that are granted or spent, and not yet free again.
@@ -69,7 +71,7 @@ func (ledger budgetLedger) tokensInUse() (n int) {
 	return n
 }
 
-// withoutLoans returns a copy of the ledger without the given loans.
+// withoutLoans returns a new list that omits the grants with the given ids.
 func (ledger budgetLedger) withoutLoans(ids []uint64) budgetLedger {
 	return slices.DeleteFunc(slices.Clone(ledger), func(l Loan) bool { return slices.Contains(ids, l.ID) })
 }
@@ -77,7 +79,7 @@ func (ledger budgetLedger) withoutLoans(ids []uint64) budgetLedger {
 func (ledger *budgetLedger) settleLoan(c SettleLoan, index uint64) {
 	i := slices.IndexFunc(*ledger, func(l Loan) bool { return l.ID == c.ID && l.Host == c.Host && l.Settled == 0 })
 	if i < 0 {
-		return // the loan is already settled, or its tokens are free again
+		return // the grant is already closed or has aged out
 	}
 
 	loans := slices.Clone(*ledger)
@@ -89,8 +91,8 @@ func (ledger *budgetLedger) settleLoan(c SettleLoan, index uint64) {
 	*ledger = loans
 }
 
-// spendToken spends one budget token of a host's open loan on a command. Each token pays only once, and a settled loan
-// pays for nothing. what names the command in a rejection.
+// spendToken consumes one token of a host's grant. It fails if the grant is unknown, closed or used up. The operation string
+// is the prefix of the error message.
 func (ledger *budgetLedger) spendToken(what string, id uint64, host string, index uint64) *Rejected {
 	i := slices.IndexFunc(*ledger, func(l Loan) bool { return l.ID == id && l.Host == host && l.Settled == 0 && l.Used < l.Tokens })
 	if i < 0 {
@@ -105,21 +107,22 @@ func (ledger *budgetLedger) spendToken(what string, id uint64, host string, inde
 	return nil
 }
 
-// GaveUpOn reports whether the leader recently spent a budget token to move failing copies off a host. It ignores the
-// loans in repaid, whose tokens are free again.
+// GaveUpOn reports whether the leader recently spent a token of the action budget to move failing copies off a host. Grants
+// listed in expiredIDs are too old to count.
 func (s *State) GaveUpOn(host string, repaid []uint64) bool {
 	return slices.ContainsFunc(s.loans, func(l Loan) bool { return l.Boot == "" && l.Host == host && !slices.Contains(repaid, l.ID) })
 }
 
-// Free returns the number of budget tokens that a Lend command can grant. The tokens of the loans whose ids are in returned
-// count as free.
+// Free returns how many tokens of the action budget can still be granted. Grants listed in expiredIDs have aged out and do
+// not count against the budget.
 func (s *State) Free(returned []uint64) int {
 	left := s.loans.withoutLoans(returned)
 	return Budget(s.hosts.Len()) - left.tokensInUse()
 }
 
-// NoteAct records a mesh-wide action of a staged reflex before the host runs it, and spends one of the host's budget
-// tokens. Only actions without a command of their own use NoteAct.
+// NoteAct is the command that a host commits before it runs a mesh-wide action of a reflex rule that is still being rolled
+// out in stages. It records the action and charges it to the action budget. Drains and evictions do not need it, because
+// their own commands do both.
 type NoteAct struct {
 	Host string  `json:"host"`
 	What string  `json:"what"` // description of the action, such as "restart of nginx.service"
@@ -150,8 +153,8 @@ func (ed *actionBudgetEditor) grantBudgetTokens(c Lend) *Rejected {
 	return nil
 }
 
-// chargeAction checks that the reflex is in force on the host, and spends one budget token of the host's loan on the
-// action. what names the action in a rejection.
+// chargeAction checks that the reflex rule is in force on the host, and consumes one of the tokens granted to that host. The
+// operation string is the prefix of the error message.
 func (ed *actionBudgetEditor) chargeAction(what string, rule RuleRef, host string, loanID uint64) *Rejected {
 	if r := ed.stages.recordAction(rule, host); r != nil {
 		return r
@@ -166,8 +169,8 @@ func (ed *actionBudgetEditor) chargeStagedReflexAction(c NoteAct) *Rejected {
 // chargeFailingCopyMove spends one budget token if a Place command moves failing copies off a host. It enforces the action
 // budget independently of the planner.
 func (ed *actionBudgetEditor) chargeFailingCopyMove(c Place) *Rejected {
-	// Find the host whose failing copies are moved, unless a budget token was already spent on that host. Only one such host
-	// is allowed.
+	// Find the host that the failing copies leave. Skip hosts that were already charged for recently. A command that would
+	// need a charge for two hosts is rejected.
 	host := ""
 	for _, p := range c.Put {
 		old, ok := ed.state.copies.Get(copyKey(p.Key()))

@@ -11,9 +11,10 @@ import (
 // MaxAddresses limits how many floating IP addresses are leased at a time, and how many one host may ask for.
 const MaxAddresses = 1000
 
-// A claimed address is a floating IP address, which one host at a time holds by a lease. Lease.App holds the address as
-// net/netip prints it; the dot or colon distinguishes it from an app name. The state holds only the lease, and no copy
-// comes with it. Each host reports the addresses that its own rules want. An ended lease is deleted.
+// Floating IP addresses reuse the leases of singleton apps, so that one host at a time has each address. Lease.App then
+// holds the address in net/netip format; a dot or colon distinguishes it from an app name. Unlike a singleton's lease, an
+// address lease has no placement, and it is deleted when it ends. Hosts ask for an address in their reports when one of
+// their reflex rules claims it.
 
 // IsAddress reports whether a lease name is an address rather than a singleton.
 func IsAddress(leased string) bool { return strings.ContainsAny(leased, ".:") }
@@ -43,14 +44,15 @@ func IngressAddress(s *State) string {
 	return ""
 }
 
-// Claim is a reflex that claims a floating IP address.
+// Claim pairs a floating IP address with the reflex rule that asks for it.
 type Claim struct {
-	Address string // without a prefix length, as in Lease.App
+	Address string // the IP address without a prefix length, such as "10.0.0.5"
 	App     string // the app that declares the reflex; empty for a reflex outside of apps
 	Rule    intent.Reflex
 }
 
-// ClaimsIn lists the address claims among the reflexes of an app. app is "" for reflexes outside of apps.
+// ClaimsIn lists the floating IP addresses that the given reflex rules ask for. Pass an empty app name for rules that are
+// declared outside of an app.
 func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
 	for _, r := range rules {
 		for _, a := range r.Act {
@@ -65,7 +67,7 @@ func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
 	return list
 }
 
-// ClaimsOf lists the address claims of all reflexes in the mesh.
+// ClaimsOf lists every floating IP address that a reflex rule of the mesh asks for, each with its rule.
 func ClaimsOf(s *State) []Claim {
 	list := ClaimsIn("", reflexSpecs(s.reflexes))
 	for e := range radix.Values(s.apps) {

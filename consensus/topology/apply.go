@@ -50,7 +50,7 @@ type Result struct {
 	Revision uint64    // the revision after the command; for a repeated request, after its first application
 	Changed  bool      // whether the revision rose
 	Repeated bool      // the request was already accepted earlier
-	Loan     uint64    // id of the loan of budget tokens that a Lend command created
+	Loan     uint64    // id of the new grant, if the command granted tokens of the action budget
 }
 
 // Apply returns the state after a command that was committed at index, and the command's
@@ -92,7 +92,7 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 		return refuse(r)
 	}
 
-	// Update the state that is derived from apps and hosts, and check the invariants that span several topics.
+	// Recompute the derived state, and check the invariants that involve more than one kind of object.
 	t.updateAppGroups(s)
 	if r := checkGroups(t, s, c); r != nil {
 		return refuse(r)
@@ -112,7 +112,7 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	editors.certificates.expireUnusedRecords(c)
 	editors.oneOffs.endInvalidOneOffs()
 
-	// Facts are derived by comparing the two states, so that no editor can forget one.
+	// Work out which events to publish by comparing the old and the new state. No command handler can then forget one.
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
 		facts.recordFacts(c)
@@ -134,8 +134,8 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	return next, res
 }
 
-// editors routes a command to the editor of its topic. An editor is the part of Apply for one topic, such as hosts or
-// secrets. All editors write to the same draft state; each refers only to the editors that it calls.
+// editors holds the command handlers of Apply, one for each area of the state, such as hosts or secrets. All of them write
+// to the same draft state. Each one refers only to the other handlers that it calls.
 type editors struct {
 	state *State
 	tx    *txn
@@ -346,6 +346,6 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:
-		return nil // Heartbeat
+		return nil // only the Heartbeat command is left, and it changes nothing
 	}
 }

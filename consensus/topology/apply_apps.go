@@ -114,8 +114,8 @@ func (ed *appEditor) storeApps(c PutIntents) *Rejected {
 	return nil
 }
 
-// recordPrunedServices records the names of pruned Compose services in the latest history entry of each remaining app. An entry
-// lists only services that were created before it.
+// recordPrunedServices notes which Compose services an apply has just deleted. It adds their names to the latest history
+// entry of each remaining app. It skips services that did not exist yet when that entry was made.
 func (ed *appEditor) recordPrunedServices(remaining []intent.App, services []*AppEntry) {
 	if len(services) == 0 || ed.state.level < RepairLevel {
 		return
@@ -175,8 +175,8 @@ func checkPutIntents(c PutIntents) *Rejected {
 	return nil
 }
 
-// putApp stores one app. Applying the same specification again changes nothing, except that it
-// retries a held rollout or a failed one-shot.
+// putApp creates or updates one app. Applying an unchanged spec normally does nothing. It does retry a rollout that was
+// halted by a failure, or a run-once job that failed.
 func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	version := c.Versions[spec.Name]
 	if version == "" { // happens only in a preview, where Proposal has not filled in c.Versions
@@ -224,7 +224,8 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 		ed.tx.syncPlacementsStopped(next)
 	}
 
-	// Hosts must learn of changed settings that belong to no version, such as the stop rule.
+	// Some settings, such as how to stop the app, can change without creating a new version. Send them to the hosts that run
+	// the app.
 	if !sameEncoding(e.specForHost(e.Version), next.specForHost(e.Version)) {
 		for p := range entriesOfAppOrHost(ed.state.copies, spec.Name) {
 			ed.tx.changedHosts[p.Host] = true
@@ -265,7 +266,8 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		next.Stopped, next.StoppedCopies = c.Stopped, nil
 		next.recordJobStopped()
-		if e.AwaitsData && !c.Stopped { // unplace the copies, so that each starts only when it is due or its job has run
+		// Have the copies placed afresh, so that none starts ahead of its schedule or of a job that it depends on.
+		if e.AwaitsData && !c.Stopped {
 			next.AwaitsData = false
 			ed.unplaceAll(c.App)
 		}

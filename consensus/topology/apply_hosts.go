@@ -134,7 +134,8 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 	return nil
 }
 
-// revokeIdentity records the removal of a host, and marks the assignments of all hosts as changed so that they refuse it.
+// revokeIdentity adds a removed host to the revocation list. All hosts get the new list with their assignments, and then
+// refuse connections from the removed host.
 func (ed *hostEditor) revokeIdentity(r Revocation) {
 	ed.state.revoked = insert(ed.state.revoked, r.ID, r)
 

@@ -236,9 +236,9 @@ func (ed *placementEditor) clearStoppedMark(k CopyKey) {
 	}
 }
 
-// chargeRebalanceBudget charges the rebalancing moves that a Place command begins to the rebalance budget, and enforces that
-// budget independently of the planner. The command lists the expired moves in c.Returned, because only the leader knows
-// their ages.
+// chargeRebalanceBudget enforces the rate limit on rebalancing, independently of the planner. It records each move that the
+// command starts, and rejects the command if there are too many. Moves listed in c.Returned have aged out of the limit; only
+// the leader tracks their age.
 func (ed *placementEditor) chargeRebalanceBudget(c Place) *Rejected {
 	begun := 0
 	for _, p := range c.Put {

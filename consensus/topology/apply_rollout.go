@@ -86,8 +86,8 @@ func (a App) revertedToStable(index uint64, reason string) App {
 	return a
 }
 
-// withVersion returns the app with the versioned fields of its specification taken from
-// version.
+// withVersion returns the app with its spec switched to one of its stored versions. Settings that are not versioned, such as
+// the count, keep their current values.
 func (a App) withVersion(version string, index uint64) App {
 	a.Spec = a.specAtVersion(version)
 	a.Version, a.Modified = version, index
@@ -122,7 +122,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 		return r
 	}
 
-	// A return from an unproved version to the stable one needs no signature, because the stable version still runs.
+	// Aborting an unfinished rollout needs no signature, because the stable version is still running.
 	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to]); r != nil && !(e.OnTrial() && to == e.Stable) {
 		return r
 	}
@@ -146,9 +146,9 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	return nil
 }
 
-// Earlier returns the default target of a rollback, or "" if there is none. While a new version is still unproved, the
-// target is the stable version. Otherwise it is the last other version that rolled out successfully and differs in more than
-// renewed certificates.
+// Earlier returns the version that a rollback goes to by default, or "" if there is none. Until the current version has
+// rolled out successfully, that is the stable version. Afterwards it is the previous successful version. Versions whose only
+// difference is a renewed certificate are skipped.
 func (a App) Earlier() string {
 	if a.OnTrial() {
 		return a.Stable
@@ -161,8 +161,8 @@ func (a App) Earlier() string {
 	return ""
 }
 
-// GivenUp returns the failed version and the reason, if the app's last change was rolled back or is being rolled back.
-// A rollback without a target then has nothing to undo. The results are empty if the earlier version has failed too.
+// GivenUp returns the version that failed and why, if the app's last change was rolled back or is being rolled back. Callers
+// use it to avoid rolling back twice. Both results are empty if the rollback has failed too.
 func (a App) GivenUp() (version, why string) {
 	n := len(a.History)
 	if n == 0 || a.Rollout.Outcome == OutcomeHeld {

@@ -4,7 +4,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// settingsEditor applies the commands that found the mesh or change its settings.
+// settingsEditor applies the commands that create the mesh or change its settings.
 type settingsEditor struct {
 	state *State
 	tx    *txn
@@ -31,7 +31,7 @@ func (ed *settingsEditor) initializeMesh(f Found) *Rejected {
 func (ed *settingsEditor) setLevel(c SetLevel) *Rejected {
 	if c.Level > ed.state.level {
 		if c.Level >= AccessLevel {
-			ed.tx.markAllHostsChanged() // assignments include the level
+			ed.tx.markAllHostsChanged() // hosts learn the mesh's feature level from their assignments
 		}
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {

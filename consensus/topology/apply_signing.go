@@ -41,7 +41,7 @@ func (ed *signingEditor) setPolicy(c SetSigning) *Rejected {
 	return nil
 }
 
-// recordPolicyChanges records a fact for each difference between two policies.
+// recordPolicyChanges queues an event for each difference between the old and the new signing policy.
 func (ed *signingEditor) recordPolicyChanges(before, after Signing) {
 	ed.tx.addSettingFact(SettingSignatures, before.requirementText(), after.requirementText())
 	for _, k := range after.Keys {
@@ -78,8 +78,8 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 	return nil
 }
 
-// dropOldestUnusedSignature drops the oldest signature of an unused package, and reports whether there was one. A
-// package is in use if it belongs to a kept version of an app or to StandingPackages.
+// dropOldestUnusedSignature frees a slot by deleting the oldest signature that nothing needs, and reports whether it found
+// one. A signature is needed while any stored version of an app uses its package, or while the mesh itself does.
 func (ed *signingEditor) dropOldestUnusedSignature() bool {
 	named := map[string]bool{}
 	for e := range radix.Values(ed.state.apps) {

@@ -15,18 +15,20 @@ type Assignment struct {
 	Created uint64 `json:"created,omitempty"`
 	// Data identifies the copy's data, if the app has volumes.
 	Data Data `json:"data,omitzero"`
-	// Checkpoint is the last recorded description of the copy's data.
+	// Checkpoint is the last recorded marker of the copy's data. The host uses it to check that the directory on its disk is
+	// still the expected one.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	Lineage    Lineage    `json:"lineage,omitempty"` // identity and history of the copy's data, from Home.Lineage
-	// Began is the reason why this copy started with empty volumes. It is set only for an app with peers. The EmptyCause
-	// method interprets an empty value.
+	// Began says why this copy started with empty volumes. Only apps with peers = true use it. Read it through the
+	// EmptyCause method, which supplies the default.
 	Began EmptyCause `json:"began,omitempty"`
 	// Borrowed lists the volumes of Spec whose files are in another copy's directory, sorted by name.
 	Borrowed []Borrowed `json:"borrowed,omitempty"`
 	// Smoke, if not 0, identifies a run of the smoke checks of Spec. The host runs them against this copy once for each
 	// new value, and reports the outcome.
 	Smoke uint64 `json:"smoke,omitempty"`
-	// Standby marks a copy that is not placed on this host. The host gets it only to run a one-off command.
+	// Standby is set if the host must not start this copy. The assignment then only provides the environment for a one-off
+	// command.
 	Standby bool `json:"standby,omitempty"`
 	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayMigrate. It is
 	// always false below feature level LineageLevel.
@@ -43,18 +45,22 @@ type HostAssignments struct {
 	Drain       Drain        `json:"drain"`
 	Assignments []Assignment `json:"assignments"`
 	Packages    []Package    `json:"packages,omitempty"` // packages of every kept version of the apps assigned to this host
-	Leases      []HeldLease  `json:"leases,omitempty"`   // singleton and address leases of this host, by app; includes apps that were unassigned
+	// Leases lists the host's leases on singletons and floating IPs, sorted by name. A lease can outlast the assignment of
+	// its app.
+	Leases []HeldLease `json:"leases,omitempty"`
 
-	Senses   []intent.Sense  `json:"senses,omitempty"`   // user-defined senses, by name
+	Senses   []intent.Sense  `json:"senses,omitempty"`   // user-defined sensors that reflex rules can read, sorted by name
 	Reflexes []intent.Reflex `json:"reflexes,omitempty"` // reflexes declared outside of apps, by name; an app's own are in its Assignment
-	Stages   []RuleStage     `json:"stages,omitempty"`   // rollout stages of reflexes, declared inside or outside of apps, sorted by name
+	// Stages says which version of a reflex rule this host must use while the rule is rolled out in stages. It is sorted by
+	// rule name.
+	Stages []RuleStage `json:"stages,omitempty"`
 
 	Secrets []SecretRef `json:"secrets,omitempty"` // secret values that the host must fetch for Assignments and Targets, sorted
 
 	SignaturesRequired bool        `json:"signatures_required,omitempty"` // whether the mesh requires signed packages
-	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures on which the mesh accepted the entries of Packages
+	Signatures         []Signature `json:"signatures,omitempty"`          // signatures of the packages listed in Packages
 
-	ImageRootOff bool `json:"image_root_off,omitempty"` // whether copies of images are forbidden to run as root
+	ImageRootOff bool `json:"image_root_off,omitempty"` // whether containers are forbidden to run as root
 
 	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // whether hosts are forbidden to cordon themselves
 
@@ -81,7 +87,7 @@ type HostAssignments struct {
 	Gone     *Revocation `json:"gone,omitempty"`     // set if this host was removed: it must clean up and forget the mesh
 }
 
-// Slice is the former name of HostAssignments. It is public through agent.Seams.
+// Slice is the former name of HostAssignments. The alias stays because the public type agent.Seams exposes it.
 type Slice = HostAssignments
 
 // AssignmentsOf returns the assignments of a host. For a host that is not enrolled they are empty, with Index 0.
@@ -118,7 +124,8 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	return out
 }
 
-// AssignmentsIndex returns the era and the index of a host's assignments, without the cost of building them.
+// AssignmentsIndex returns the version of a host's assignments without building them. Compare era first, which rises with
+// each restore from a backup, and then the log index.
 func AssignmentsIndex(s *State, host string) (era, index uint64) {
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		index = e.assignmentsIndex
@@ -194,7 +201,9 @@ func (h hostAssignmentBuilder) backupTargetsInUse() (list []TargetOrder) {
 	used := map[string]bool{}
 	host, _ := h.state.Host(h.host)
 	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {
-		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // a backup may just have been added to a mirror on a worker, which must get no target
+		// Workers must never get backup credentials. A worker can still hold a mirror whose app has only just enabled
+		// backups.
+		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker
 	}
 	for _, o := range h.backupOrders() {
 		used[o.Backup.To] = true
@@ -267,10 +276,9 @@ func (a App) assignmentFor(p Placement) Assignment {
 	return as
 }
 
-// specForHost returns the specification that a host gets for a version. Versioned fields come
-// from that version; the others, such as the stop rule, are as last applied. Place and count
-// are cleared, so that scaling changes no other host's assignments. A count of 1 is kept,
-// because a host must know that it has the only copy.
+// specForHost returns the spec that hosts get for one version of the app. Unversioned settings, such as the stop timeout,
+// have their latest values. The placement rules and the count are left out, so that scaling does not change every host's
+// assignments. The one exception is a count of 1, because a host must know when it has the only copy.
 func (a App) specForHost(version string) intent.App {
 	spec := a.specAtVersion(version)
 	spec.Place = intent.Place{}

@@ -9,8 +9,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Backup is the content of a snapshot file: the state, and the observations for previews
-// without an agent.
+// Backup is the content of a file written by "ganglion snapshot save". Besides the replicated state it holds what the hosts
+// last reported, so that changes can be previewed offline.
 type Backup struct {
 	State  *State
 	Seen   Observations
@@ -19,12 +19,12 @@ type Backup struct {
 	By     string    // the release that saved it; for display
 }
 
-// backupFormat is the file format of ganglion snapshot save. It is never modified.
+// backupFormat describes the header of the files that "ganglion snapshot save" writes. Treat it as a constant.
 var backupFormat = fileFormat{"GNGLSNAP", 1, "a file of ganglion snapshot save"}
 
-// backupCodec decodes snapshot files and ignores unknown fields, because observations are not part of the state. The
-// state within the file is still read strictly. No field may be added to the file, because the first release rejects
-// unknown ones. The variable is never modified.
+// backupCodec decodes the outer layer of a snapshot file. It ignores unknown fields, which is harmless for the host reports
+// in that layer. The replicated state inside is decoded separately and strictly. Do not add fields to the file even so: the
+// first ganglion release could not read it. Treat the variable as a constant.
 var backupCodec = newCodecWithStrictness(1<<27, cbor.ExtraDecErrorNone)
 
 // backupImage is the serialized form of a Backup.
@@ -33,7 +33,7 @@ type backupImage struct {
 	By        string         `json:"by"`
 	Voters    []string       `json:"voters"`
 	State     []byte         `json:"state"` // the state, encoded by State.Write
-	Seen      Observations   `json:"seen"`  // the observations, except those of single hosts, which are in Hosts
+	Seen      Observations   `json:"seen"`  // mesh-wide observations; the per-host ones are stored in Hosts
 	Hosts     []hostObsImage `json:"hosts"`
 }
 
@@ -51,7 +51,7 @@ type copyObsImage struct {
 // Write writes the backup with a checksum. Equal backups write equal bytes.
 func (b Backup) Write(w io.Writer) error {
 	im := backupImage{SavedUnix: b.Saved.Unix(), By: b.By, Voters: b.Voters, Seen: b.Seen}
-	im.Seen.Hosts, im.Seen.Now = nil, time.Time{} // no time passes in a preview
+	im.Seen.Hosts, im.Seen.Now = nil, time.Time{} // hosts are written separately below; offline previews need no clock
 	var state bytes.Buffer
 	if err := b.State.Write(&state); err != nil {
 		return err

@@ -11,13 +11,14 @@ type BackupOrder struct {
 	Requested uint64        `json:"requested,omitempty"` // identifies the latest backup that a user requested; see Home.Requested
 	Rank      int           `json:"rank,omitempty"`      // the app's position in the order in which its set of apps is backed up
 
-	// Port and Series are set for an app with peers, which has one dump for all its copies. The host makes the dump
-	// only while its copy is selected for Port. It saves the dump under the name of copy 0, with the lineage Series.
+	// Port and Series are set for a replicated app (peers = true), whose copies share one database dump. Only the copy that
+	// currently gets the connections to Port, such as the primary, makes the dump. Whichever copy that is, the dump is filed
+	// under copy 0, with Series as its data history.
 	Port   string  `json:"port,omitempty"`
 	Series Lineage `json:"series,omitempty"`
 }
 
-// BackupOrder returns the backup instructions that a mirror order contains.
+// BackupOrder extracts the backup settings from a host's instructions for a mirror.
 func (o MirrorOrder) BackupOrder() BackupOrder {
 	return BackupOrder{Copy: o.Copy, Data: o.Data, Volumes: o.Volumes, Backup: o.Backup, Requested: o.Requested, Rank: o.Place.Rank}
 }
@@ -28,8 +29,8 @@ type HomeBackup struct {
 	BackupObs
 }
 
-// backupOrders returns the orders for the backups that the host makes of its own copies. A worker gets none, because the
-// credentials of a target give access to the backups of all apps.
+// backupOrders lists the backups that the host must make of its own copies. Worker hosts make none. They are less trusted,
+// and the repository's credentials would let them read every app's backups.
 func (h hostAssignmentBuilder) backupOrders() (list []BackupOrder) {
 	host, _ := h.state.Host(h.host)
 	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {

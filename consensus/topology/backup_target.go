@@ -23,12 +23,12 @@ type BackupTarget struct {
 	// RepositoryID is restic's id of the repository. The leader records it when it opens the repository, from feature level
 	// LineageLevel on.
 	RepositoryID string `json:"repository_id,omitempty"`
-	// Existed is set if the repository is known to have existed although RepositoryID is empty: the target was restored
-	// from a snapshot that records a successful check.
+	// Existed stops a lost repository from being silently recreated when its id is unknown. It is set by a mesh restore, if
+	// the snapshot shows that the repository once worked but has no RepositoryID.
 	Existed bool `json:"existed,omitempty"`
 }
 
-// ChoreKind names work that the leader does on a target.
+// ChoreKind names a recurring maintenance task that the leader runs on a backup repository.
 type ChoreKind string
 
 // The recurring tasks that the leader runs on a backup target.
@@ -39,8 +39,8 @@ const (
 
 // Chore records the outcomes of one recurring task on a backup target. Times are Unix seconds by a leader's clock.
 type Chore struct {
-	Since int64  `json:"since,omitempty"` // when the chore was declared for this repository
-	Done  int64  `json:"done,omitempty"`  // the end of the last success
+	Since int64  `json:"since,omitempty"` // when the task was first configured for this repository
+	Done  int64  `json:"done,omitempty"`  // when the last successful run finished
 	Count int    `json:"count,omitempty"` // number of successful attempts
 	Tried int64  `json:"tried,omitempty"` // the end of the last attempt
 	Why   string `json:"why,omitempty"`   // why the last attempt failed
@@ -51,7 +51,8 @@ type Chore struct {
 	Saved string `json:"saved,omitempty"`
 }
 
-// Chore returns the record of a chore with its schedule, and whether the target has that chore.
+// Chore returns the run history and the schedule of one maintenance task. It returns false if that task is not configured
+// for this backup target.
 func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) {
 	switch {
 	case kind == ChoreCheck:
@@ -62,9 +63,9 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 	return Chore{}, "", false
 }
 
-// awaitsRepositoryInit reports whether the leader has yet to initialise the repository. The leader does so in its first
-// check with the current location and credentials. Below feature level LineageLevel, a local directory never waits: it is
-// initialised under a lock and has no recorded id.
+// awaitsRepositoryInit reports whether backups must wait for the leader to initialise the repository. They wait until the
+// leader has tried the current location and credentials once. In meshes below feature level LineageLevel, backups to a local
+// directory do not wait, because hosts initialise it themselves under a lock.
 func (t BackupTarget) awaitsRepositoryInit(level uint) bool {
 	return (!t.Spec.Local() || level >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
 }
@@ -74,18 +75,19 @@ type DeleteTarget struct {
 	Name string `json:"name"`
 }
 
-// RecordChore records the outcome of a chore. It is rejected if the target's repository has changed.
+// RecordChore is the command that stores the result of a maintenance task on a backup repository. It is rejected if the
+// backup target has since been pointed at another location.
 type RecordChore struct {
 	Target     string    `json:"target"`
 	Repository string    `json:"repository"`
 	Kind       ChoreKind `json:"kind"`
 	At         int64     `json:"at"`              // Unix seconds
-	Why        string    `json:"why,omitempty"`   // why the chore failed; empty if it succeeded
+	Why        string    `json:"why,omitempty"`   // why the task failed; empty if it succeeded
 	Saved      string    `json:"saved,omitempty"` // digest of the declarations and secrets in a backup of the mesh
 }
 
-// RecordRepository stores the restic id of a target's repository. It is rejected if the target's repository has
-// changed.
+// RecordRepository is the command that stores restic's id for a backup repository. The Repository field is the location from
+// which the id was read. The command is rejected if the backup target now points elsewhere.
 type RecordRepository struct {
 	Target     string `json:"target"`
 	Repository string `json:"repository"`
@@ -107,7 +109,7 @@ type TargetOrder struct {
 // BackupTargetKey returns the key that identifies a backup target in the map PutIntents.Expect.
 func BackupTargetKey(name string) string { return KeyOf(intent.ChangeBackupTarget, name) }
 
-// BackupTargets returns all backup targets, by name; nil if there are none.
+// BackupTargets returns all backup targets sorted by name, or nil if there are none.
 func (s *State) BackupTargets() (list []BackupTarget) {
 	for t := range radix.Values(s.targets) {
 		list = append(list, *t)
@@ -202,7 +204,8 @@ func checkPasswordNotGenerated(s *State, spec intent.BackupTarget) *Rejected {
 	return nil
 }
 
-// putTarget stores one target, and adds it to named. Applying the same target again changes nothing.
+// putTarget creates or updates one backup target; an unchanged target is a no-op. The seenNames map collects the names
+// within one command, so that duplicates are rejected.
 func (ed *backupTargetEditor) putTarget(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
 	if err := intent.CheckName(spec.Name); err != nil {
 		return reject(RejectInvalid, "declare backup target: %v", err)
@@ -281,7 +284,8 @@ func (ed *backupTargetEditor) handleSecretChange(secret string) {
 	}
 }
 
-// checkSecretIfPassword rejects a generated value for a secret that is the password of a backup target.
+// checkSecretIfPassword rejects an auto-generated value if the secret is a backup repository's password. Users cannot read
+// generated values, so they could not open the backups after losing the mesh.
 func (ed *backupTargetEditor) checkSecretIfPassword(secret string) *Rejected {
 	for t := range radix.Values(ed.state.targets) {
 		if t.Spec.Password == secret {
@@ -328,8 +332,8 @@ func (ed *backupTargetEditor) recordRepository(c RecordRepository) *Rejected {
 	return nil
 }
 
-// restore replaces the backup targets with those of a snapshot. A target whose location is unchanged keeps its chore
-// records and its repository id, because they describe the present mesh.
+// restore replaces the backup targets with those of a snapshot. If a target's location is unchanged, its current repository
+// id and maintenance history are kept, since they are more recent than the snapshot's.
 func (ed *backupTargetEditor) restore(saved []BackupTarget) *Rejected {
 	named := map[string]bool{}
 	for _, t := range saved {

@@ -5,24 +5,24 @@ import (
 	"slices"
 )
 
-// Borrowed is a volume that a copy mounts from the directory of another copy, the lender. The lender is always copy 0
-// of an app. A volume is borrowed if it has From, or if it is Shared and the copy is not copy 0.
+// Borrowed describes a volume that a copy mounts but another copy owns. The owner is always copy 0 of some app. There are
+// two cases: the volume's "from" setting names another app, or the copies of one app share the volume.
 type Borrowed struct {
-	Volume string  `json:"volume"`           // the volume's name in Assignment.Spec, where its Path, Subdir and ReadOnly are
-	Lender CopyKey `json:"lender"`           // the copy that owns the volume; may be unassigned if its app is a job or has no copies
+	Volume string  `json:"volume"`           // the volume's key in Assignment.Spec.Volumes, which has its mount options
+	Lender CopyKey `json:"lender"`           // the copy that owns the volume; it need not be running, as with a finished job
 	Dir    string  `json:"dir"`              // the volume's directory, relative to the directory of the copy that owns it
-	Source string  `json:"source,omitempty"` // Source, Owner and Mode are copied from the lending app's volume
+	Source string  `json:"source,omitempty"` // Source, Owner and Mode are as declared by the app that owns the volume
 	Owner  string  `json:"owner,omitempty"`
 	Mode   string  `json:"mode,omitempty"`
-	// Created, Data and Checkpoint describe the lending copy, like the fields of the same names in Assignment. Data.ID is 0
-	// if this host does not have the lender's data; the borrowing copy must not start then.
+	// The next three fields let the host find and verify the data of the volume's owner. They are documented in Assignment.
+	// Data.ID is 0 if that data is not on this host, and the copy that mounts it must then not start.
 	Created    uint64     `json:"created,omitempty"`
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
-	Volumes    []string   `json:"volumes,omitempty"` // directories of all volumes of the lending copy
+	Volumes    []string   `json:"volumes,omitempty"` // directories of all volumes of the owning copy
 }
 
-// borrowedVolumes returns the borrowed volumes of an assignment, by name.
+// borrowedVolumes returns the volumes that a copy mounts but another copy owns, sorted by name.
 func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
 	if !as.Spec.Grouped() {
 		return nil
@@ -56,8 +56,8 @@ func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
 	return list
 }
 
-// assignHostToVolumeOwners makes p's host the home host of each copy whose volumes p mounts, unless that copy already has
-// a home host. p is a newly placed copy.
+// assignHostToVolumeOwners handles a newly placed copy that mounts volumes of other copies. If such an owner has no data on
+// any host yet, its data is assigned to the new copy's host.
 func (ed *dataLocationEditor) assignHostToVolumeOwners(p Placement) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	made := app.Versions[p.Version]

@@ -9,24 +9,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Boundary is a value of the mesh settings "workers" and "confined_reach".
+// Boundary says how strictly the mesh limits a less trusted party. It is the value of two settings: "workers" limits which
+// apps run on worker hosts, and "confined_reach" limits app-scoped operator tokens.
 type Boundary string
 
 // Values of Boundary.
 const (
-	BoundaryAny   Boundary = "any"    // no restriction; the default of both settings
+	BoundaryAny   Boundary = "any"    // no restriction; the default
 	BoundaryOptIn Boundary = "opt-in" // a worker gets only apps that allow it
-	BoundaryOwn   Boundary = "own"    // a token that is limited to some apps may add dependencies only on those apps
+	BoundaryOwn   Boundary = "own"    // an operator limited to some apps cannot make them depend on other apps
 )
 
-// Boundaries are the mesh settings that restrict worker hosts, and operator tokens that are confined to some apps. In a
-// command, an empty field leaves its setting unchanged.
+// Boundaries holds two security settings of the mesh. One limits which apps may run on worker hosts. The other limits what
+// operators with app-scoped tokens may refer to. In a command, an empty field leaves its setting unchanged.
 type Boundaries struct {
 	Workers       Boundary `json:"workers,omitempty"`
 	ConfinedReach Boundary `json:"confined_reach,omitempty"`
 }
 
-// BoundariesOf returns the settings with their defaults.
+// BoundariesOf returns the mesh's restrictions on worker hosts and on app-scoped tokens, with defaults filled in.
 func BoundariesOf(s *State) Boundaries {
 	return s.boundaries.withFallback(Boundaries{Workers: BoundaryAny, ConfinedReach: BoundaryAny})
 }
@@ -62,9 +63,9 @@ func (ed *settingsEditor) setBoundaries(c Boundaries) *Rejected {
 	return nil
 }
 
-// CheckOptIn rejects the change to workers=opt-in while a worker has a copy of an app that does not allow workers. Such
-// a copy would stay there if it has data, and would otherwise move or end without a plan. The proposer calls
-// CheckOptIn, because Apply compiles no placement expressions.
+// CheckOptIn checks that the mesh can switch to workers=opt-in. It fails if an app that has not opted in has a copy on a
+// worker host. After the switch, such a copy would be stuck there with its data, or be moved or stopped without warning.
+// Call it before proposing the command: Apply cannot, because it does not compile placement expressions.
 func CheckOptIn(s *State) *Rejected {
 	next := *s
 	next.boundaries.Workers = BoundaryOptIn

@@ -4,23 +4,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Ref identifies a fact permanently. The id of the fact's event is derived from it.
+// Ref permanently identifies an event that a committed command produced. The published event's id is derived from it.
 type Ref struct {
 	Era   uint64 `json:"era,omitempty"`
-	Index uint64 `json:"index,omitempty"` // log index of the command that produced the fact
-	Nth   int    `json:"nth,omitempty"`   // position among the command's facts
+	Index uint64 `json:"index,omitempty"` // log index of the command that produced the event
+	Nth   int    `json:"nth,omitempty"`   // position among the events of that command
 	At    int64  `json:"at,omitempty"`    // Unix milliseconds by the proposer's clock; for display
 }
 
-// Cause is the fact or the host's event that led to a fact. It is zero if there is no known
-// cause.
+// Cause points to the earlier event that led to a change. That event comes either from a committed command or from a host.
+// The zero value means that the cause is unknown.
 type Cause struct {
 	Fact  Ref    `json:"fact,omitzero"`
-	Event string `json:"event,omitempty"` // id of the host's event
+	Event string `json:"event,omitempty"` // id of the causing event, if a host emitted it
 }
 
-// causeOfAppChange returns the cause of a change to an app's copies. That is the fact which the current command recorded about the
-// app or, if there is none, the app's latest earlier fact.
+// causeOfAppChange returns the event that explains a change to an app's copies. That is the app's latest apply or rollout
+// event, whether it comes from this command or an earlier one.
 func (fb *factBuilder) causeOfAppChange(app string) Cause {
 	for i := len(fb.tx.facts) - 1; i >= 0; i-- {
 		if fb.tx.facts[i].causesAppChanges(app) {
@@ -31,7 +31,8 @@ func (fb *factBuilder) causeOfAppChange(app string) Cause {
 	return Cause{Fact: e.Told}
 }
 
-// causesAppChanges reports whether the fact is the cause of later changes to an app's copies.
+// causesAppChanges reports whether this event can explain later changes to the app's copies. An apply can, and so can a
+// rollout event other than a routine step.
 func (f Fact) causesAppChanges(app string) bool {
 	switch {
 	case f.Intent != nil:
@@ -42,7 +43,8 @@ func (f Fact) causesAppChanges(app string) bool {
 	return false
 }
 
-// hostRemovalCause returns the fact in which this command records the removal of a host, or the zero Cause.
+// hostRemovalCause returns a reference to the "host removed" event if the current command removed the host. Otherwise it
+// returns the zero Cause.
 func (fb *factBuilder) hostRemovalCause(host string) Cause {
 	for _, f := range fb.tx.facts {
 		if f.Removed != nil && f.Removed.Name == host {
@@ -65,8 +67,8 @@ func causeOfLeavingHost(s *State, p Placement) (Cause, string) {
 	return Cause{Fact: host.Told}, host.DrainChain
 }
 
-// linkCauses stores in apps, hosts and placements a reference to their latest fact, as the
-// cause of later facts. No decision reads these references.
+// linkCauses makes each changed app, host and placement remember the event behind its change. Later events cite it as their
+// cause, for "ganglion why". Scheduling never reads these references.
 func (fb *factBuilder) linkCauses() {
 	placed := map[CopyKey]Cause{}
 	for _, f := range fb.tx.facts {

@@ -14,16 +14,16 @@ import (
 const (
 	AccountSecret   = "ingress/account"   // the key of the ACME account
 	AuthoritySecret = "ingress/authority" // the key of the mesh's CA for routes
-	// PairSecrets is the name prefix of the secrets that hold a certificate and its key; see PairSecret. In
-	// Revocation.Secrets it stands for all of these secrets.
+	// PairSecrets is the name prefix of the secrets that hold a TLS certificate and its key. In the list of secrets that a
+	// removed host could read, the bare prefix means "all certificates".
 	PairSecrets = "certificate/"
 )
 
 // MaxPairBytes limits the size of an issued certificate chain with its key.
 const MaxPairBytes = 16 << 10
 
-// maxCertificates is the number of certificate records above which the record of a removed route is deleted at once,
-// without the usual retention.
+// maxCertificates is a soft limit on stored certificates. Normally a certificate is retained for a while after its route is
+// removed. Above this limit it is deleted at once.
 const maxCertificates = MaxRoutes + 1024
 
 // PairSecret returns the name of the secret that holds the certificate chain and private key issued for a DNS name.
@@ -47,8 +47,8 @@ type Certificate struct {
 	Renew  int64     `json:"renew,omitempty"` // when the certificate is due for renewal; 0 means at once
 
 	Failure CertificateFailure `json:"failure,omitzero"`
-	// Forget is the time after which the record may be deleted. It is set while no TLS route has the name. The first
-	// change of any app after that time deletes the record.
+	// Forget is the expiry time of an unused record. It is 0 while a TLS route serves this DNS name. Expired records are
+	// deleted the next time any app changes.
 	Forget int64 `json:"forget,omitempty"`
 }
 
@@ -134,8 +134,8 @@ func (im image) checkCertificates(s *State) error {
 	return nil
 }
 
-// addRouteSecretUses records in the map uses which user-supplied secrets serve as certificates of routes. It records both
-// the current version of each secret and the version that is still served.
+// addRouteSecretUses marks the user-supplied TLS certificates of routes as in use, by adding them to the given map. It adds
+// each secret's current version, and also the version being served, which may be older.
 func addRouteSecretUses(s *State, uses map[string][]SecretUse) {
 	for _, r := range s.routes {
 		if x, ok := s.secrets.Get(r.Secret()); ok {
@@ -152,8 +152,8 @@ func HookUses(s *State, secret string) bool {
 	return s.ingress != nil && slices.Contains(s.ingress.Spec.SecretNames(), secret)
 }
 
-// servedSecrets returns the distinct secrets of all served certificates. users holds those that users have supplied,
-// and own those that the mesh has obtained.
+// servedSecrets returns the secrets of all certificates that the ingress serves, without duplicates. User-supplied
+// certificates come in the first list, and automatically issued ones in the second.
 func (set certificateSet) servedSecrets() (users, own []SecretRef) {
 	for c := range radix.Values(set.tree) {
 		switch {

@@ -33,13 +33,13 @@ type PutCertificate struct {
 // PutCertificateKey changes the ACME account key or the CA key. An empty Public deletes the key, and the leader then
 // generates a new one.
 type PutCertificateKey struct {
-	Expect SecretRef    `json:"expect,omitzero"` // the CertificateKey.Secret that the writer saw
+	Expect SecretRef    `json:"expect,omitzero"` // compare-and-swap guard: must equal the stored CertificateKey.Secret
 	Public string       `json:"public,omitempty"`
 	Value  *SecretValue `json:"value,omitempty"` // the new private key, as the secret's next version; nil keeps the current key
 }
 
-// NewRenewal returns the command that makes the certificates of names due for renewal at once. Empty names means all
-// routes. If keys is true, the command also replaces the ACME account and the mesh's CA.
+// NewRenewal builds the command that forces an immediate renewal of certificates. It covers the given DNS names, or all
+// certificates if the list is empty. With rotateKeys, the ACME account and the mesh's CA are replaced too.
 func NewRenewal(s *State, names []string, keys bool) (put PutCertificates, _ *Rejected) {
 	for _, name := range names {
 		if routes := RoutesNamed(s, name); len(routes) == 0 || routes[0].TLS == intent.TLSOff {
@@ -172,8 +172,8 @@ func (ed *certificateEditor) save(c Certificate) {
 	ed.state.certificates.tree, ed.tx.changed = insert(ed.state.certificates.tree, c.Name, &c), true
 }
 
-// expireUnusedRecords marks the certificate records that no route needs for deletion, and deletes those whose time has
-// come. An issued certificate is kept for some days, because CAs limit how often they issue one name.
+// expireUnusedRecords garbage-collects certificates that no route uses. An automatically issued certificate first gets an
+// expiry some days ahead, because CAs rate-limit reissuing. It is deleted once that time has passed.
 func (ed *certificateEditor) expireUnusedRecords(c Command) {
 	set := &ed.state.certificates
 	if len(ed.tx.changedApps) == 0 && c.PutCertificates == nil && c.Restore == nil {
@@ -213,8 +213,8 @@ func (ed *certificateEditor) deleteUnusedCertSecrets() {
 	}
 }
 
-// markHostsAwaitingCert marks as changed the assignments of the hosts whose copies were placed before this
-// certificate was issued.
+// markHostsAwaitingCert notifies the hosts that are waiting for a newly issued certificate. These hosts have a copy that
+// uses the certificate as a secret, and that was placed before the certificate existed.
 func (ed *certificateEditor) markHostsAwaitingCert(c Certificate) {
 	for _, r := range RoutesNamed(ed.state, c.Name) {
 		a, _ := ed.state.App(r.App)

@@ -6,11 +6,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// This file gives apps the "pair" of a route: its certificate chain and private key. Such an app binds a version of the
-// PairSecret, like a version of any other secret.
+// This file lets an app receive the TLS certificate and private key of one of its routes as a secret. As with any other
+// secret, the app's spec pins one version, so a renewal reaches the app through a rollout.
 
-// renewalDelay is how many seconds the rollout of a renewed certificate waits for another rollout of the app, or before
-// it is retried after a rollback.
+// renewalDelay is the time, in seconds, by which delivering a renewed certificate to an app can be postponed. It applies
+// while another rollout is in progress, and after a delivery was rolled back.
 const renewalDelay = 24 * 60 * 60
 
 // StoredSecret returns the name under which the state stores the secret for an entry of intent.App.Secrets.
@@ -21,8 +21,8 @@ func StoredSecret(key string, use intent.Secret) string {
 	return key
 }
 
-// BoundSecret returns the version at which an app uses the stored secret name. If the app uses it several times, it
-// returns the lowest version.
+// BoundSecret returns the version of a secret that an app's spec pins, and whether the app uses the secret at all. If the
+// spec refers to the secret more than once, the lowest version is returned.
 func BoundSecret(spec intent.App, name string) (version int, ok bool) {
 	for key, use := range spec.Secrets { // order does not matter
 		if StoredSecret(key, use) == name && (!ok || use.Version < version) {
@@ -43,8 +43,8 @@ func declaredCertificates(spec intent.App) (names []string) {
 	return names
 }
 
-// LackedCertificate returns a DNS name whose certificate the app declares as a secret and the mesh does not have, or
-// "".
+// LackedCertificate checks that the TLS certificates which an app needs as secrets are available. It returns the DNS name of
+// the first missing one, or "" if none is missing.
 func LackedCertificate(s *State, spec intent.App) string {
 	for _, name := range declaredCertificates(spec) {
 		if version, _ := BoundSecret(spec, PairSecret(name)); !s.secrets.isCurrentOrInUse(PairSecret(name), version) {
@@ -54,8 +54,8 @@ func LackedCertificate(s *State, spec intent.App) string {
 	return ""
 }
 
-// checkCertificatesHaveRoutes rejects an app that declares a certificate as a secret, unless the mesh obtains that
-// certificate for one of the app's own routes.
+// checkCertificatesHaveRoutes validates the secrets through which an app asks for a TLS certificate. Each must name one of
+// the app's own routes. That route must use TLS with an automatically issued certificate.
 func checkCertificatesHaveRoutes(verb string, spec intent.App) *Rejected {
 	for _, name := range declaredCertificates(spec) {
 		switch i := slices.IndexFunc(spec.Routes, func(r intent.Route) bool { return r.Name == name }); {
@@ -87,9 +87,9 @@ func NextPairRollout(s *State, now int64) *PutSecret {
 	return nil
 }
 
-// canRollOutRenewedCert reports whether the rollout of a version with a renewed certificate may begin now. It may not while
-// the rollout of an unproved version is held, because only a user may resume that. It must also wait for renewalDelay after
-// the start of an unfinished rollout, or of an attempt at the same version that was rolled back.
+// canRollOutRenewedCert reports whether a renewed certificate may be rolled out to the app now. A halted rollout of a new
+// version blocks it until a user intervenes. A rollout in progress postpones it by up to renewalDelay. So does an earlier
+// attempt that was rolled back.
 func (a App) canRollOutRenewedCert(version string, now int64) bool {
 	if a.OnTrial() && a.Rollout.Outcome == OutcomeHeld {
 		return false
@@ -109,8 +109,8 @@ func (a App) isCertificateRenewalOf(version string) bool {
 	}))
 }
 
-// StalePair returns the oldest version of a route's certificate that a placed, unstopped copy of the app has. stale is
-// true if the mesh has renewed the certificate since.
+// StalePair finds out whether an app still runs with an outdated certificate of a route. It returns the oldest version that
+// any of its copies uses, and whether a newer one has been issued. Stopped copies are ignored.
 func StalePair(s *State, app, route string) (pair SecretRef, stale bool) {
 	e, declared := s.apps.Get([]byte(app))
 	c, _ := CertificateOf(s, route)

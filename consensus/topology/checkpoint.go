@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Checkpoint describes a copy's data as its host last saw it. Both the host and the state keep
-// it, so the host can detect that its own files are missing or older.
+// Checkpoint is a summary of a copy's volumes, as last seen by their host. It is stored both on that host's disk and in the
+// replicated state. By comparing the two, the host detects that its files have been lost or reset to an older state.
 type Checkpoint struct {
-	// Serial numbers the checkpoints of one Data from 1. A host raises it only after the state has stored the previous
-	// checkpoint, so a host that was restored from a backup cannot get ahead of the state.
+	// Serial is a sequence number that starts at 1 for each Data.ID. A host increments it only after the previous checkpoint
+	// has been committed. A host whose disk was restored from a backup therefore cannot overtake the replicated state.
 	Serial uint64 `json:"serial"`
 	// Nonce is random. It distinguishes two checkpoints with the same Serial, which a restored host can produce.
 	Nonce   uint32 `json:"nonce"`
@@ -22,7 +22,7 @@ type Checkpoint struct {
 
 // Loss records the latest evidence that a copy has lost writes.
 type Loss struct {
-	Nonce uint32 `json:"nonce"` // distinguishes two losses with the same reason
+	Nonce uint32 `json:"nonce"` // distinguishes two incidents of data loss that have the same Why
 	Why   string `json:"why"`
 }
 
@@ -42,7 +42,7 @@ func (s DirSet) With(dir string) DirSet { return DirSet(strings.TrimSpace(string
 // CopyCheckpoint is a Checkpoint together with the copy and the id of the data that it describes.
 type CopyCheckpoint struct {
 	Copy       CopyKey    `json:"copy"`
-	Data       uint64     `json:"data"` // ID of the data that the checkpoint describes
+	Data       uint64     `json:"data"` // the copy's Data.ID at the time of the checkpoint
 	Checkpoint Checkpoint `json:"checkpoint"`
 }
 
@@ -52,11 +52,12 @@ type RecordData struct {
 	Lineages    []CopyLineage    `json:"lineages,omitempty"`
 }
 
-// maxCheckpointText bounds the strings of a checkpoint together, in bytes.
+// maxCheckpointText limits the combined length of a checkpoint's string fields, in bytes.
 const maxCheckpointText = 4 << 10
 
-// Advances reports whether c is valid, describes the copy's current data, and is newer than the stored checkpoint. It also
-// returns the copy's Home record.
+// Advances reports whether a checkpoint sent by a host should replace the stored one. It must be within the size limit,
+// refer to the copy's current data, and have a higher serial number. The first result is the record in which the checkpoint
+// belongs.
 func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 	app, ok := s.apps.Get([]byte(c.Copy.App))
 	if cp := c.Checkpoint; !ok || len(cp.Filled)+len(cp.Missing)+len(cp.Loss.Why) > maxCheckpointText {

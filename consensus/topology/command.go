@@ -96,9 +96,10 @@ type Found struct {
 	GossipKey []byte `json:"gossip_key"`
 }
 
-// PutIntents declares apps and reflexes. Expect holds the Modified index that the writer saw
-// (0: absent), by app name or ReflexKey. A mismatch rejects the whole command. Prune removes
-// the apps and reflexes of the same Set that Intents does not name.
+// PutIntents is the command behind "ganglion apply": it creates or updates apps and other declarations. The Expect map
+// provides optimistic locking. For each app name or ReflexKey it holds the Modified index that the client read, or 0 for
+// "must not exist". Any mismatch rejects the whole command. With Prune, declarations applied earlier under the same Set name
+// are deleted if this command omits them.
 //
 // The proposer normalizes and validates the intents, because releases may disagree on validity
 // and voters must not diverge. Apply checks only the invariants of the state.
@@ -112,38 +113,40 @@ type PutIntents struct {
 	// copied files into their volumes; see App.AwaitsData.
 	Keep      []string `json:"keep,omitempty"`
 	AwaitData []string `json:"await_data,omitempty"`
-	// Far lists, by RuleKey, the reflexes in Intents that have mesh-wide actions. They are
-	// staged when they are new or changed.
+	// Far names the reflex rules in this command whose actions affect more than their own host, in the format of RuleKey.
+	// When such a rule is new or changed, it is rolled out to the hosts in stages.
 	Far     []string `json:"far,omitempty"`
 	Differs Differs  `json:"differs,omitempty"`
 	// Versions maps each app to the name of its version. Proposal fills it in.
 	Versions map[string]string `json:"versions,omitempty"`
-	// Refers is set by Proposal if an app has a reference to another app. A reference is plain text that the level
-	// check cannot see, so this flag makes the command require ServiceLevel.
+	// Refers is true if an app uses a placeholder such as ${app.db.port}. The command then needs the feature level
+	// ServiceLevel. The proposer sets the flag, because the compatibility check does not look inside strings.
 	Refers bool `json:"refers,omitempty"`
-	// Each flag below marks a syntax that earlier releases cannot parse. A command with the flag requires the log level that
-	// introduced the syntax.
+	// Each flag below says that the command uses syntax which older releases cannot parse. The command is then allowed only
+	// once the mesh has reached the feature level that introduced this syntax.
 	Literal bool `json:"literal,omitempty"` // the escape sequence intent.LiteralOpen is used
 	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.Extended
-	Labels  bool `json:"labels,omitempty"`  // an expression looks up a label by index; see expr.IndexesLabels
+	Labels  bool `json:"labels,omitempty"`  // a placement expression uses the syntax labels["name"]
 	Bodies  bool `json:"bodies,omitempty"`  // an action of a reflex has a request body; see intent.Reflex.HasBody
 	Wide    bool `json:"wide,omitempty"`    // an app has variables, secrets or a stop signal that older releases refuse
-	Units   bool `json:"units,omitempty"`   // a reflex names a systemd unit; see intent.Reflex.NamesUnit
-	// Conditions is set if the condition of a reflex contains a size, or refers to failed requests.
+	Units   bool `json:"units,omitempty"`   // a reflex rule uses the newer syntax for systemd units; see intent.Reflex.NamesUnit
+	// Conditions is set if a reflex rule's condition uses syntax that older releases lack: a size literal, or a variable
+	// about failed requests.
 	Conditions bool `json:"conditions,omitempty"`
 	Cordons    bool `json:"cordons,omitempty"` // a reflex uses the cordon action; see intent.Reflex.Cordons
 
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
-	Live *LiveStep `json:"live,omitempty"` // set if a live program makes this change to its set of apps; nil if a user does
+	Live *LiveStep `json:"live,omitempty"` // set if a live program (a controller run by the leader) made this change, not a user
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.
 type DeleteApp struct {
 	Name string `json:"name"`
-	// DecidedAt is the revision at which the leader decided to delete an expired job. The command is rejected if the app was
-	// changed or restarted since. It is 0 if a user deletes the app.
+	// DecidedAt keeps the cleanup of finished jobs from racing with users. It is the state revision at which the leader
+	// found the job expired. If the job was modified or restarted after that revision, the deletion is rejected. Deletions
+	// by users leave it 0.
 	DecidedAt uint64 `json:"decided_at,omitempty"`
 }
 
@@ -183,16 +186,16 @@ type RemoveHost struct {
 // SetDrain sets a host's drain state. Users set DrainDraining and DrainNone; the planner sets DrainDrained once the
 // host is empty.
 //
-// Removing and MayStop are set with DrainDraining and cleared with DrainNone. MayStop allows stopping the copies that
-// no other host takes. If Loan is not 0, the host's own reflex requests the drain and spends one budget token, unless
-// the host is already draining or drained.
+// Two flags can accompany DrainDraining, and DrainNone clears both. Removing says that the host is about to leave the mesh.
+// MayStop allows stopping copies that fit on no other host. A drain started by one of the host's reflex rules is
+// rate-limited: it consumes a token of the grant whose id is in the Loan field. Repeating a drain consumes nothing.
 type SetDrain struct {
 	Host     string `json:"host"`
 	Drain    Drain  `json:"drain"`
 	Removing bool   `json:"removing,omitempty"`
 	MayStop  bool   `json:"may_stop,omitempty"`
 	Loan     uint64 `json:"loan,omitempty"`
-	// For is the requesting reflex, if Loan is set.
+	// For identifies the reflex rule that triggered an automatic drain. It is empty for other drains.
 	For RuleRef `json:"for,omitzero"`
 	// Chain lists the rules whose actions led to the drain, and Cause is the event of the last
 	// action. Both are used only in events.
@@ -207,7 +210,8 @@ type PutToken struct {
 	Hash []byte `json:"hash"`
 
 	Terms *TokenTerms `json:"terms,omitempty"`
-	// Ended lists tokens to remove; see EndedTokens. It is not stored.
+	// Ended lists the ids of old tokens that this command deletes along the way; see EndedTokens. The list is not saved with
+	// the new token.
 	Ended []string `json:"ended,omitempty"`
 }
 
@@ -216,21 +220,21 @@ type DropToken struct {
 	ID string `json:"id"`
 }
 
-// Place changes placements: Remove first, then Put. Every Put begins a new generation, so a
-// Put that changes nothing else is a restart. The exception is a Put that only turns a surge
-// copy into a regular one. A non-zero Expect is the revision of the decision; the command is
-// rejected if the revision has changed.
+// Place is the command that assigns copies to hosts and removes them. Removals are applied first. Each entry in the Put list
+// starts or restarts its copy, even if the placement is unchanged. Only promoting a surge copy to a regular one avoids the
+// restart. If the Expect field is not 0, it must equal the state's current revision, so that stale scheduling decisions are
+// rejected.
 type Place struct {
 	Expect uint64      `json:"expect,omitempty"`
 	Put    []Placement `json:"put,omitempty"`
 	Remove []CopyKey   `json:"remove,omitempty"`
 	Grant  []Grant     `json:"grant,omitempty"` // new leases for the singleton copies in Put
-	// Unfit lists the hosts on which the replacement copies in Remove failed. Returned lists the entries of
-	// State.Rebalanced that no longer count against the rebalance budget.
+	// Unfit names hosts to avoid from now on, because a replacement copy failed there. The Returned field holds the log
+	// indexes of past rebalancing moves that have aged out of the rate limit.
 	Unfit    []UnfitHost `json:"unfit,omitempty"`
 	Returned []uint64    `json:"returned,omitempty"`
-	// Repaid lists the loans whose budget tokens are free again, like Lend.Returned. It is set when the command moves
-	// failing copies off a host.
+	// Repaid holds the ids of grants that have aged out of the action budget, the rate limit on automatic actions. It is set
+	// when the command moves failing copies off a host, which counts against that limit.
 	Repaid []uint64 `json:"repaid,omitempty"`
 	// Rehomed lists the copies in Put that start on a host other than the one that had their data.
 	Rehomed []Rehomed `json:"rehomed,omitempty"`
@@ -243,23 +247,23 @@ type Place struct {
 type SetRollout struct {
 	App     string  `json:"app"`
 	Rollout Rollout `json:"rollout"`
-	// Flip swaps the surge and the regular copies, so that the copies of the new version take over. The version becomes
-	// stable.
+	// Flip performs the cutover of a blue-green update. The new version's copies become the regular ones, the old copies
+	// become surplus, and the new version is marked stable.
 	Flip bool `json:"flip,omitempty"`
-	// Revert abandons the version, for Rollout.Reason, and returns the app to its stable version.
+	// Revert aborts the rollout and returns the app to its stable version. Rollout.Reason says why.
 	Revert bool `json:"revert,omitempty"`
 	// Wait records that the rollout begins to wait for free capacity.
 	Wait bool `json:"wait,omitempty"`
 }
 
-// Rollback returns an app to a version in its history at a user's request. An empty To means
-// the last proved version. Only versioned fields change: count, place, update and stop rules
-// stay as last applied.
+// Rollback is the command by which a user returns an app to an earlier version. If the To field is empty, the target is the
+// previous version that rolled out successfully. Unversioned settings keep their latest values: the count and the rules for
+// placing, updating and stopping.
 type Rollback struct {
 	App string `json:"app"`
 	To  string `json:"to,omitempty"`
-	// As is set by Proposal if the target version uses secret values that are retired or deleted. The rollback then creates
-	// a new version, and As is its name.
+	// As names the new version to create if the old one cannot be reused as it is. That happens when its secret values have
+	// since been retired or deleted. The proposer fills it in.
 	As string `json:"as,omitempty"`
 	At int64  `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
 }

@@ -8,14 +8,14 @@ type Cordon string
 
 // The causes of a cordon. They travel in gossip and are part of the API.
 const (
-	CordonDisk        Cordon = "disk"        // its disk hangs, is read-only or has errors, so it cannot take orders
+	CordonDisk        Cordon = "disk"        // its disk hangs, is read-only or has errors, so it cannot save new assignments
 	CordonUnreachable Cordon = "unreachable" // other hosts cannot connect to it
 	CordonDiskFull    Cordon = "disk-full"
 	CordonRule        Cordon = "rule"      // a reflex has the action cordon()
 	CordonReturning   Cordon = "returning" // the cause is gone, and the host waits to be sure that it stays healthy
 )
 
-// Describe returns the cause in a few words, with the host as "it".
+// Describe returns a short phrase that explains why a host is cordoned, such as "its disk is full".
 func (c Cordon) Describe() string {
 	switch c {
 	case CordonDisk:
@@ -32,9 +32,9 @@ func (c Cordon) Describe() string {
 	return "its agent finds it unfit" // a cause that only a later release knows
 }
 
-// CordonsApply reports whether the mesh still honours cordons. hosts is the number of all hosts, and impaired the number of
-// cordoned or unhealthy ones. The limit is that of the failure gate (S9): beyond it, the remaining hosts could not take over
-// the work.
+// CordonsApply reports whether few enough hosts are cordoned or unhealthy for cordons to be honoured. The limit is 30% of
+// the hosts, or one host in a small mesh, and at least one host must remain. Beyond it, the remaining hosts could not take
+// over the work. The failure gate (S9) uses the same limit.
 func CordonsApply(hosts, impaired int) bool {
 	return impaired < hosts && impaired*10 <= max(10, hosts*3)
 }
@@ -60,7 +60,7 @@ func (c SetSelfCordon) String() string {
 	return "on"
 }
 
-// SelfCordon returns the mesh's setting.
+// SelfCordon returns the setting that says whether unhealthy hosts may cordon themselves.
 func (s *State) SelfCordon() SetSelfCordon { return SetSelfCordon{Off: s.selfCordonOff} }
 
 func (ed *settingsEditor) setSelfCordon(c SetSelfCordon) *Rejected {

@@ -12,9 +12,9 @@ import (
 // saved database is never newer than the saved files. Backups therefore save the apps of a set in a fixed order,
 // databases first.
 
-// DataRanks returns the rank of each app in the order in which their data is saved, lowest first. An app ranks after its
-// dependencies; only apps that pass the filter counts add to a rank. An app with a shared volume ranks after others of the
-// same depth, and an app with backup.files after all others, because neither is a database.
+// DataRanks orders apps for a consistent backup, databases first. It returns a rank for each app name; lower ranks are saved
+// earlier. An app comes after its dependencies, counting only the apps for which the callback returns true. Apps that store
+// plain files come later: one with a shared volume loses ties, and one with backup.files comes last.
 func DataRanks(apps []intent.App, counts func(intent.App) bool) map[string]int {
 	byName := map[string]intent.App{}
 	for _, a := range apps {
@@ -25,7 +25,7 @@ func DataRanks(apps []intent.App, counts func(intent.App) bool) map[string]int {
 	for _, a := range apps {
 		reached := map[string]bool{}
 		collectDependencies(a, byName, reached)
-		for name := range reached { // an app thus outranks each of its dependencies
+		for name := range reached { // The set includes the app itself, so it is larger than the set of any of its dependencies.
 			if counts(byName[name]) {
 				ranks[a.Name] += 2
 			}
@@ -40,8 +40,8 @@ func DataRanks(apps []intent.App, counts func(intent.App) bool) map[string]int {
 	return ranks
 }
 
-// collectDependencies marks a and all its direct and indirect dependencies in the map reached. It ignores dependencies that
-// are not in byName.
+// collectDependencies adds an app and its transitive dependencies to the visited set. Dependencies that are missing from
+// byName are ignored.
 func collectDependencies(a intent.App, byName map[string]intent.App, reached map[string]bool) {
 	reached[a.Name] = true
 	needs := slices.Clone(a.After)
@@ -62,12 +62,13 @@ type DataPlace struct {
 	Rank int    `json:"rank,omitempty"`
 }
 
-// maxOrderedSet is the largest number of apps in a set whose data is saved in order. It bounds the work of DataRanks; a
-// larger set is unlikely to be one application.
+// maxOrderedSet limits the cost of ordering backups by dependency. If more apps than this were applied together, they are
+// backed up in no particular order. Such a large group is unlikely to be one application.
 const maxOrderedSet = 64
 
-// backupOrderPositionOf returns an app's position in the save order, among the apps of its set that have a mirror or a backup. It
-// returns zero if those apps all have the same rank and are not a Compose project.
+// backupOrderPositionOf returns an app's place in the backup sequence of the apps that were applied together with it. Only
+// apps with a mirror or a backup take part. The zero value means that no coordination is needed. Apps of a Compose project
+// are coordinated even if none has to go first.
 func (s *State) backupOrderPositionOf(app App) DataPlace {
 	if app.Set == "" {
 		return DataPlace{}

@@ -2,8 +2,8 @@ package topology
 
 import "slices"
 
-// Dismiss ends an app's troubles about past events: that a copy may have lost writes, that a restore has failed, and that
-// a version was rolled back. A later event of such a kind gives a new trouble.
+// Dismiss is the command by which a user acknowledges an app's warnings about past incidents: possibly lost writes, a failed
+// restore, or a rollback. The warnings disappear until such an incident happens again.
 type Dismiss struct {
 	App string `json:"app"`
 }

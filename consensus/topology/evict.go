@@ -1,14 +1,15 @@
 package topology
 
-// Evict moves one copy, or all copies of an app, off a host. A reflex on that host requests it and spends one budget
-// token of the host's loan. The copies leave as in a drain. They stay if no other host takes them.
+// Evict is the command that moves one copy, or all copies of an app, off a host. The copies leave as in a drain, and stay if
+// no other host can take them. Evictions are triggered by the host's reflex rules, and each counts against the rate limit on
+// automatic actions.
 type Evict struct {
 	App  string `json:"app"`
 	N    *int   `json:"n,omitempty"`
 	Host string `json:"host"`
 	Why  string `json:"why"`
 	Loan uint64 `json:"loan"`
-	// For is the requesting reflex.
+	// For identifies the reflex rule that triggered the eviction.
 	For RuleRef `json:"for,omitzero"`
 	// Chain lists the rules whose actions led to the eviction, and Cause is the event of the
 	// last action. Both are used only in events.

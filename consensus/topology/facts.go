@@ -14,7 +14,7 @@ const (
 	SettingImage        = "image"  // the digest that an image name refers to
 	SettingSecret       = "secret" // the current version of a secret
 	SettingEra          = "era"    // the mesh's era, which rises when a lost quorum is recovered
-	SettingLive         = "live"   // records that a live program was applied, paused, resumed or deleted
+	SettingLive         = "live"   // a live program (a user's controller) was applied, paused, resumed or deleted
 
 	SettingAuthority = "authority" // a digest of the root certificate of the mesh's CA
 
@@ -28,20 +28,20 @@ const (
 )
 
 const (
-	// maxOutbox is the maximum number of unpublished facts; beyond it the oldest are dropped. Facts pile up only while
+	// maxOutbox limits how many events may wait to be published; beyond it the oldest are dropped. Events pile up only while
 	// the leader cannot write to its disk.
 	maxOutbox = 5000
 	maxBy     = 256 // maximum length of a requester's name, in bytes
 )
 
-// Fact is a decision that is published as an event. It stays in the outbox until a leader has
-// published it. If the leader dies first, the next one publishes it, so a fact may be
-// published twice but is not lost. Exactly one pointer is set.
+// Fact is an event that a committed command produced. It waits in the outbox, a queue in the replicated state, until a
+// leader has published it. If that leader dies, the next one takes over, so delivery is at least once. Exactly one pointer
+// field is set.
 type Fact struct {
 	Ref
 	By    string `json:"by,omitempty"` // the requester; empty: the mesh itself
 	Cause Cause  `json:"cause,omitzero"`
-	// Chain lists the rules whose actions led to the fact, in order.
+	// Chain lists the reflex rules whose actions led to this event, in order.
 	Chain string `json:"chain,omitempty"`
 
 	Removed *Revocation    `json:"removed,omitempty"`
@@ -55,18 +55,18 @@ type Fact struct {
 
 	Maintenance *MaintenanceFact `json:"maintenance,omitempty"`
 	Certificate *CertificateFact `json:"certificate,omitempty"`
-	// Missed is the number of facts up to this index that a full outbox has dropped.
+	// Missed counts the events up to this log index that were dropped unpublished because the queue was full.
 	Missed uint64 `json:"missed,omitempty"`
 }
 
-// StageChange records one step in the staged rollout of a reflex.
+// StageChange records one step in the gradual rollout of a self-healing rule (a reflex) to the hosts.
 type StageChange struct {
 	Rule   string   `json:"rule"` // the reflex's name, in the format of RuleKey
 	Reach  Reach    `json:"reach,omitempty"`
 	Hosts  []string `json:"hosts,omitempty"`
 	Zone   string   `json:"zone,omitempty"`
 	Why    string   `json:"why,omitempty"`
-	Former bool     `json:"former,omitempty"` // whether an earlier version of the reflex is in force instead
+	Former bool     `json:"former,omitempty"` // whether hosts that lack the rule's new version keep using an earlier one
 }
 
 // SettingChange is a change of a mesh setting, with values as users write them. From is empty
@@ -77,7 +77,7 @@ type SettingChange struct {
 	To      string `json:"to,omitempty"`
 }
 
-// countSetFields returns how many of the fact's pointer fields are set. A valid fact has exactly one.
+// countSetFields returns how many of the pointer fields are set. A valid event has exactly one.
 func (f Fact) countSetFields() (n int) {
 	for _, set := range []bool{f.Removed != nil, f.Setting != nil, f.Staged != nil, f.Intent != nil, f.Host != nil, f.Copy != nil, f.Rollout != nil, f.Run != nil, f.Maintenance != nil, f.Certificate != nil} {
 		if set {

@@ -48,7 +48,7 @@ type IntentFact struct {
 	Name   string   `json:"name"`
 	Fields []string `json:"fields,omitempty"` // the changed fields
 	N      *int     `json:"n,omitempty"`      // set if the request is for one copy
-	Reason string   `json:"reason,omitempty"` // why a live program made the change; see LiveChange.String
+	Reason string   `json:"reason,omitempty"` // the reason given, if a live program (a user's controller) made the change
 }
 
 // Values of HostFact.What.
@@ -63,7 +63,7 @@ const (
 // HostFact records that a host has joined, changed its drain state, or applied new host settings.
 type HostFact struct {
 	Name   string `json:"name"`
-	What   string `json:"what"`             // one of the Host… names
+	What   string `json:"what"`             // what happened, such as HostJoined or HostDrained
 	Copies int    `json:"copies,omitempty"` // number of copies on the host when its drain began
 	ID     string `json:"id,omitempty"`     // the host's id; set only when it joins
 }
@@ -78,17 +78,18 @@ type CopyFact struct {
 	Ports   map[string]int `json:"ports,omitempty"`
 	Why     string         `json:"why,omitempty"`    // the planner's reason; empty if the other fields explain the change
 	As      *CopyKey       `json:"as,omitempty"`     // the copy's new name, if a replacement has taken over
-	Relief  *Relief        `json:"relief,omitempty"` // set if the copy is the replacement of another copy
+	Relief  *Relief        `json:"relief,omitempty"` // the copy that this one is to replace; nil if it is not a replacement
 	Surge   bool           `json:"surge,omitempty"`
-	Run     bool           `json:"run,omitempty"` // the copy is a job's run; Due is set if it is scheduled
-	Due     int64          `json:"due,omitempty"`
-	Gone    Gone           `json:"gone,omitempty"`
+	// Run is true if the copy is a run of a job. For a scheduled run, the Due field holds its planned start time.
+	Run  bool  `json:"run,omitempty"`
+	Due  int64 `json:"due,omitempty"`
+	Gone Gone  `json:"gone,omitempty"`
 }
 
-// Gone names the kind of object whose removal also removed a placement.
+// Gone says why a copy was removed as a side effect: either its app was deleted, or its host left the mesh.
 type Gone string
 
-// Values of Gone.
+// The kinds of object whose deletion also removes copies.
 const (
 	GoneApp  Gone = "app"
 	GoneHost Gone = "host"
@@ -119,7 +120,8 @@ type RolloutFact struct {
 	Want    int    `json:"want,omitempty"`    // declared copies
 }
 
-// RunFact records that a job's run ended or, if Passed is set, why scheduled runs were skipped.
+// RunFact is an event about a job. Usually it says that a run has ended. It can also say that scheduled runs were skipped;
+// the Passed field then holds the reason.
 type RunFact struct {
 	App     string     `json:"app"`
 	Of      uint64     `json:"of,omitempty"`
@@ -130,14 +132,14 @@ type RunFact struct {
 	Overlap bool       `json:"overlap,omitempty"`
 }
 
-// factBuilder derives the facts of a command by comparing the states before and after it.
+// factBuilder works out which events a command causes, by comparing the states before and after it.
 type factBuilder struct {
 	before *State
 	state  *State // after the command
 	tx     *txn
 }
 
-// recordFacts adds the facts of c to the transaction.
+// recordFacts adds the events that a command causes to the transaction.
 func (fb *factBuilder) recordFacts(c Command) {
 	switch {
 	case c.PutIntents != nil:
@@ -176,7 +178,7 @@ func (fb *factBuilder) recordAppOperation(op, app string, copyNumber *int) {
 	fb.tx.addFact(Fact{Intent: &IntentFact{Op: op, Kind: intent.ChangeApp, Name: app, N: copyNumber}})
 }
 
-// declarationVersion identifies an intent of any kind, with the index of its last change.
+// declarationVersion identifies a declaration of any kind, with the log index of its last change.
 type declarationVersion struct {
 	kind, name string
 	modified   uint64
@@ -223,8 +225,8 @@ func (fb *factBuilder) recordDeclarationChanges(differs Differs, reasons map[str
 	}
 }
 
-// recordDrain adds a fact when a host starts draining, becomes drained, or is undrained. Undraining is recorded only from
-// feature level AccessLevel on.
+// recordDrain queues an event when a host starts draining, becomes drained, or is undrained. Undraining is recorded only
+// from feature level AccessLevel on.
 func (fb *factBuilder) recordDrain(c SetDrain) {
 	name := c.Host
 	was, _ := fb.before.Host(name)
@@ -267,12 +269,14 @@ func (fb *factBuilder) recordPlacementChanges(c Command) {
 	}
 }
 
-// placementChangeFact returns the fact for a changed placement, if the change has one.
+// placementChangeFact builds the event for a copy that was placed, removed or moved. It returns false for other changes,
+// such as a restart on the same host.
 func (fb *factBuilder) placementChangeFact(key CopyKey, move *Move) (Fact, bool) {
 	old, had := fb.before.Placement(key)
 	now, has := fb.state.Placement(key)
 
-	// The placement of a finished job run counts as absent, unless this command deletes it.
+	// A finished job keeps its placement. Treat that as unplaced, so that the next run is reported as a new placement.
+	// Deleting the leftover placement is still reported.
 	had, has = had && !(has && fb.before.Spent(old)), has && !fb.state.Spent(now)
 	fact := CopyFact{App: key.App, N: key.N, From: old.Host, To: now.Host}
 	left := old
@@ -310,8 +314,8 @@ func (fb *factBuilder) placementChangeFact(key CopyKey, move *Move) (Fact, bool)
 	return Fact{Copy: &fact, Chain: chain, Cause: cause}, true
 }
 
-// describeRemovedCopy fills in the fact for a removed placement. Either a replacement with another number has taken
-// over, or the copy has ended.
+// describeRemovedCopy fills in the event for a removed placement. If a replacement copy has taken over, the event describes
+// a move. Otherwise it says why the copy ended.
 func (fb *factBuilder) describeRemovedCopy(fact *CopyFact, old Placement, move *Move) {
 	if move != nil && move.As != nil {
 		fact.To, fact.As, fact.Why = move.To, move.As, clipReason(move.Reason)
@@ -365,7 +369,7 @@ func (fb *factBuilder) recordRollout(c SetRollout) {
 	}
 }
 
-// rolloutProgressFact returns a fact with the progress of the app's rollout.
+// rolloutProgressFact builds a rollout event that says how many of the app's copies have the new version.
 func (fb *factBuilder) rolloutProgressFact(a App, what string) *RolloutFact {
 	fact := RolloutFact{App: a.Spec.Name, What: what, Version: a.Version, Phase: a.Rollout.Phase, Want: a.Spec.Copies()}
 	perHost := 0

@@ -9,7 +9,7 @@ const maxFormerMeshes = 16
 // FormerMesh identifies an earlier mesh whose snapshot was restored into this mesh or into one of its predecessors.
 type FormerMesh struct {
 	ID    string `json:"id"`
-	Until int64  `json:"until,omitempty"` // the time of the recovery in Unix milliseconds; Apply sets it
+	Until int64  `json:"until,omitempty"` // when a restore of its snapshot superseded that mesh, in Unix milliseconds
 }
 
 // FormerMeshes returns the meshes whose backups this mesh has taken over, the oldest first.

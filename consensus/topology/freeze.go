@@ -4,10 +4,9 @@ import (
 	"slices"
 )
 
-// Freeze lists the frozen apps, as known to the leader. Decide begins no automatic change to
-// them: copies of lost hosts stay, schedules begin no run, and rollouts, drains and
-// rebalancing pause between steps. Requests of users still proceed: first placements, counts,
-// stops, starts and restarts. A copy that has already left its host is placed.
+// Freeze lists the apps for which an operator has suspended automatic changes. The planner does not reschedule their copies
+// from lost hosts, and starts no scheduled job runs. Rollouts, drains and rebalancing pause after the current step. Users
+// can still deploy, scale, stop, start and restart these apps. A copy that is halfway through a move still gets a new host.
 type Freeze struct {
 	All  bool     // whether every app is frozen
 	Apps []string // names of the frozen apps
@@ -19,8 +18,9 @@ func (f Freeze) Covers(app string) bool { return f.All || slices.Contains(f.Apps
 // Any reports whether anything is frozen.
 func (f Freeze) Any() bool { return f.All || len(f.Apps) > 0 }
 
-// Thaw ends every freeze of a lower epoch. It is a command so that a thaw needs a quorum. A Thaw whose epoch is not
-// above the last one changes nothing.
+// Thaw is the command that allows automatic actions again after an operator has suspended (frozen) them. It goes through
+// Raft so that it needs a quorum. Epoch is a counter that orders freezes and thaws: the command lifts all freezes with a
+// lower value. It is ignored unless its Epoch is higher than the previous thaw's.
 type Thaw struct {
 	Epoch uint64 `json:"epoch"`
 	By    string `json:"by,omitempty"`   // the host that received the request

@@ -32,8 +32,9 @@ func (r GossipRotation) Phase() GossipPhase {
 // Generation returns the number of the newest key. The first key of a mesh is 1.
 func (r GossipRotation) Generation() uint64 { return (r.Step+2)/3 + 1 }
 
-// RotateGossip begins a rotation of the gossip key if Key is set. Otherwise it advances the rotation to its next phase,
-// provided that the current step is After.
+// RotateGossip is the command that drives a rotation of the gossip encryption key. With a new key, it starts a rotation.
+// Without one, it moves the running rotation to its next phase. The After field must then equal GossipRotation.Step, so that
+// a duplicate command cannot advance twice.
 type RotateGossip struct {
 	Key   []byte `json:"key,omitempty"`
 	After uint64 `json:"after,omitempty"`
@@ -63,6 +64,6 @@ func (ed *settingsEditor) rotateGossip(c RotateGossip) *Rejected {
 	t.Rotation.Step++
 	ed.state.trust = t
 	ed.tx.addSettingFact(SettingGossipKey, "", did)
-	ed.tx.markAllHostsChanged() // assignments include the step
+	ed.tx.markAllHostsChanged() // hosts learn the rotation's progress from their assignments
 	return nil
 }

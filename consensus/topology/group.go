@@ -30,8 +30,8 @@ func (g *Group) String() string {
 // Group returns the group of an app, or nil. The members of a group get the same pointer.
 func (s *State) Group(app string) *Group { return s.groups[app] }
 
-// Partners returns the apps that must run on the same host as this app. While the current version is unproved, it includes
-// the partners of the earlier versions, whose copies may still run or come back in a rollback.
+// Partners returns the apps that must run on the same host as this app. Until a rollout has succeeded, the needs of the
+// older versions count too. Their copies may still be running, or may come back in a rollback.
 func (a *App) Partners() []string {
 	names := a.Spec.Partners()
 	for _, earlier := range a.olderVersionsDuringRollout() {
@@ -45,8 +45,8 @@ func (a *App) isGrouped() bool {
 	return a.Spec.Grouped() || slices.ContainsFunc(a.olderVersionsDuringRollout(), intent.App.Grouped)
 }
 
-// olderVersionsDuringRollout returns the earlier versions that may still run while the current one is unproved: the stable version
-// and those applied after it.
+// olderVersionsDuringRollout returns the older specs that copies may still run until the current rollout succeeds. These are
+// the last stable version and any versions applied since.
 func (a *App) olderVersionsDuringRollout() (list []intent.App) {
 	if a.Stable == a.Version {
 		return nil
@@ -69,7 +69,8 @@ func (a *App) olderVersionsDuringRollout() (list []intent.App) {
 	return list
 }
 
-// findGroups returns the group of each app that has one, or nil if none has.
+// findGroups works out which apps must run on the same host. The result maps the name of each such app to its group. It is
+// nil if no app has that constraint.
 func (s *State) findGroups() (groups map[string]*Group) {
 	partners := map[string][]string{}
 	for e := range radix.Values(s.apps) {
@@ -98,9 +99,8 @@ func (s *State) findGroups() (groups map[string]*Group) {
 	return groups
 }
 
-// updateAppGroups recomputes which apps must run on the same host (see Group), if the transaction may have changed that.
-// If it changed the volumes or the data of a group member, the assignments of that member's old and new host are marked as
-// changed, because other copies there may mount those volumes.
+// updateAppGroups recomputes which apps must run on the same host, when the transaction may have affected that. Such apps
+// can mount each other's volumes. So when one app's volumes or data change, its old and new host also get fresh assignments.
 func (t *txn) updateAppGroups(before *State) {
 	for name := range t.changedApps { // order does not matter
 		was, _ := before.apps.Get([]byte(name))
@@ -126,8 +126,8 @@ func (t *txn) updateAppGroups(before *State) {
 	}
 }
 
-// mayChangeGroups reports whether a change of an app may affect which apps must run together. was and is hold the app before
-// and after the change, and are nil if it does not exist. anyGroups is true if the state had any groups before.
+// mayChangeGroups reports whether a change to one app can affect which apps must share a host. The old entry is nil for a
+// created app, and the new entry is nil for a deleted one.
 func mayChangeGroups(was, is *AppEntry, anyGroups bool) bool {
 	switch {
 	case was == is:
@@ -140,8 +140,8 @@ func mayChangeGroups(was, is *AppEntry, anyGroups bool) bool {
 	return was.isGrouped() != is.isGrouped() || is.isGrouped() && !slices.Equal(was.Partners(), is.Partners())
 }
 
-// sharedVolumeState holds the properties of an app that appear in the assignments of the copies that mount its volumes.
-// It is comparable, so that changes are easy to detect.
+// sharedVolumeState is what a host needs to know to mount an app's volumes into other copies. It is comparable with ==, so
+// that changes are easy to detect.
 type sharedVolumeState struct {
 	host, volumes string
 	data          Data
@@ -205,8 +205,8 @@ func (s *State) copiesOf(g *Group) (list []Placement) {
 	return list
 }
 
-// checkGroups rejects a command whose declarations remove a volume or network namespace that another app uses, or that
-// group apps whose data is on different hosts.
+// checkGroups validates changed declarations of apps that must share a host. A command must not remove a volume or network
+// namespace that another app still uses. Nor may it force apps onto one host while their data is on different hosts.
 func checkGroups(t *txn, before *State, c Command) *Rejected {
 	if len(before.groups)+len(t.state.groups) == 0 || c.Place != nil {
 		return nil
@@ -266,14 +266,15 @@ func describeOperation(c Command) string {
 	return "apply"
 }
 
-// onlyOldVersionNeedsApp reports whether an earlier version of a must run together with the named app, while the current
-// version need not. The earlier version may run until the current one is proved.
+// onlyOldVersionNeedsApp reports whether this app depends on another app only until its rollout has finished. That is the
+// case if an old version must share a host with the other app, but the new version need not.
 func (a *App) onlyOldVersionNeedsApp(other string) bool {
 	return slices.Contains(a.Partners(), other) && !slices.Contains(a.Spec.Partners(), other)
 }
 
-// explainInvalidSharing returns why an app cannot use the volume or network namespace of another app, or "". It accepts a
-// Place.With that names a deleted app, because otherwise two apps that name each other could never be deleted.
+// explainInvalidSharing returns why an app cannot use the volume or network namespace of another app, or "" if it can. A
+// dangling name in place.with is deliberately allowed. If apps A and B name each other, deleting either one first leaves
+// such a name behind.
 func (s *State) explainInvalidSharing(e *AppEntry, before *State) string {
 	name := e.Spec.Name
 	lacks := func(app, what, remedy string) string {
@@ -328,8 +329,8 @@ func (s *State) explainDataOnSeveralHosts(g *Group, before *State) string {
 	if len(homes) == 0 {
 		return ""
 	}
-	// Choose the data that stays in place. Prefer a host that is still in the mesh, then a new app, which cannot be
-	// moved yet, and then the largest data.
+	// Pick the copy whose data stays put; the user is told to move the others to its host. Prefer a copy whose host is still
+	// in the mesh. Next prefer a copy of a new app, which cannot be moved yet. Last, prefer the copy with the most data.
 	stays := slices.MaxFunc(homes, func(x, y AppHome) int {
 		rank := func(h AppHome) (n int) {
 			if _, ok := before.App(h.App); !ok {
@@ -371,8 +372,8 @@ func (s *State) explainDataOnSeveralHosts(g *Group, before *State) string {
 	return ""
 }
 
-// sameHost reports whether two homes are on the same host. All hosts outside the mesh count as one, because their data
-// is lost in any case.
+// sameHost reports whether two copies have their data on the same host. All hosts that have left the mesh count as one,
+// because their data is lost in any case.
 func (s *State) sameHost(x, y Home) bool {
 	return x.Host == y.Host && x.HostID == y.HostID || s.Stranded(x) && s.Stranded(y)
 }
@@ -427,7 +428,8 @@ func (s *State) explainGroupSplit(g *Group, before *State, put []Placement) stri
 		return slices.ContainsFunc(homes, func(h AppHome) bool { return !s.sameHost(h.Home, homes[0].Home) })
 	}
 	had := before.HomesOf(g)
-	if split(s, homes) && !split(before, had) { // allow an existing split, which a quorum recovery can cause
+	// Tolerate data that was on several hosts already, as can happen after a recovery from quorum loss.
+	if split(s, homes) && !split(before, had) {
 		return "its data would be on several hosts"
 	}
 	if len(had) > 0 && !s.sameHost(had[0].Home, homes[0].Home) {

@@ -2,8 +2,9 @@ package topology
 
 import "slices"
 
-// Moving a group of apps takes one Transfer for each copy with data. A Transfer's id is the log index of its command, so a
-// user's MoveCopy command can begin only one. The leader begins the others with further commands that set MoveCopy.With.
+// Apps that must share a host move together, with one data transfer for each copy that has data. Each transfer needs a Raft
+// command of its own, because the command's log index serves as the transfer's id. The user's command starts the first
+// transfer. The leader then proposes the others, linking them through MoveCopy.With.
 
 // moveGroup applies a MoveCopy command whose copy belongs to a group of apps that run together.
 func (ed *transferEditor) moveGroup(g *Group, e *AppEntry, to Host, c MoveCopy) *Rejected {
@@ -67,8 +68,9 @@ func (ed *transferEditor) moveGroup(g *Group, e *AppEntry, to Host, c MoveCopy) 
 	return nil
 }
 
-// endConflictingTransfers ends the transfers of a group, except for user-requested recoveries to the same destination host.
-// Users may add such recoveries one by one, if the members have their data in different backups.
+// endConflictingTransfers cancels a group's pending data transfers before a new one starts. It keeps restores that a user
+// has requested onto the same destination host. That lets a user restore the apps of a group one at a time, each from its
+// own backup.
 func (ed *transferEditor) endConflictingTransfers(moves []AppTransfer, to Host) {
 	for _, transfer := range moves {
 		if transfer.To != to.Name || !transfer.Recovers() || transfer.Source.Auto {
@@ -98,7 +100,8 @@ func (ed *transferEditor) joinGroupMove(moves []AppTransfer, e *AppEntry, to Hos
 	return nil
 }
 
-// moveGroupWithoutData moves a group without data, by setting Placement.Goal on each of its copies.
+// moveGroupWithoutData moves a group of stateless apps to another host. Nothing has to be transferred, so it only records
+// the destination in each copy's Placement.Goal.
 func (ed *transferEditor) moveGroupWithoutData(g *Group, to Host, c MoveCopy) *Rejected {
 	key, copies := CopyKey{c.App, c.N}, ed.state.copiesOf(g)
 	switch {
@@ -157,8 +160,9 @@ func (ed *transferEditor) restartCopiesMountingData(lender CopyKey) {
 	}
 }
 
-// relocateUnplacedData records a new home host for each entry of list that has Host set. These entries are members of a group that
-// have no running placement, so only the location of their data changes.
+// relocateUnplacedData records the new location of data whose copy is not running, such as that of a finished job. Such data
+// still moves along with the apps that share its host. Entries with an empty Host field belong to copies that are being
+// placed, and are skipped here.
 func (ed *dataLocationEditor) relocateUnplacedData(list []Rehomed) *Rejected {
 	for _, r := range list {
 		if r.Host == "" {
@@ -194,7 +198,8 @@ type GroupStatus struct {
 	Apps []string `json:"apps"`
 	Host string   `json:"host,omitempty"` // the host that the group runs on; empty if it has none yet
 	To   string   `json:"to,omitempty"`   // the host to which it moves
-	// Why names the step that a move waits for, or else explains why the last move did not take place.
+	// Why is a message for users. During a move, it says what the move is waiting for. Otherwise it says why the last move
+	// failed, if it did.
 	Why string `json:"why,omitempty"`
 	// Bytes is how much data a move has copied to the destination host so far, out of Total.
 	Bytes int64 `json:"bytes,omitempty"`

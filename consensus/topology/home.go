@@ -19,32 +19,37 @@ type Home struct {
 	Stayed string `json:"stayed,omitempty"` // why the last move of the copy did not take place
 	// RestoreFailed is set if the copy's last restore of a backup failed. It stays set until a user dismisses the warning.
 	RestoreFailed bool `json:"restore_failed,omitempty"`
-	// Began is the reason why this copy started with empty volumes. It is set only for an app with peers.
-	// Assignment.EmptyCause interprets an empty value.
+	// Began says why this copy started with empty volumes. Only apps with peers = true use it. For the default, see
+	// Assignment.EmptyCause.
 	Began EmptyCause `json:"began,omitempty"`
 
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	LossAt     int64      `json:"loss_at,omitempty"` // when the latest loss of writes was recorded, in Unix milliseconds
-	// DismissedLoss identifies, by its LossAt time, the loss of writes whose notice a user has dismissed.
+	// DismissedLoss is the value that LossAt had when a user last dismissed the data loss warning. The warning is hidden
+	// while the two are equal.
 	DismissedLoss int64 `json:"dismissed_loss,omitempty"`
-	// Lineage is the data's history as the home host last reported it. A recovery sets it to the history of the restored
-	// data.
+	// Lineage is the version history of the copy's data, which shows whether a mirror or backup is older or newer. The host
+	// that has the data reports it. A restore replaces it with the history of the restored data.
 	Lineage Lineage `json:"lineage,omitempty"`
-	// Replaced is the Lineage from before the restore of a dump. The copy returns to that data if the load fails.
+	// Replaced saves the previous value of Lineage while a database dump is being restored. If the restore fails, the copy
+	// gets its old files back, and this history with them.
 	Replaced Lineage `json:"replaced,omitempty"`
 
 	Holders   []Holder `json:"holders,omitempty"`
 	Requested uint64   `json:"requested,omitempty"` // log index of the last RequestBackup command
 }
 
-// Data identifies the contents of a copy's volumes. If the host finds a directory that was created under another ID, Origin
-// decides whether the copy may use it.
+// Data identifies one incarnation of a copy's volumes. The ID changes when the data is created anew or moved. The Origin
+// field tells the host what to do if it has no directory for that ID.
 type Data struct {
-	ID     uint64     `json:"id"` // log index of the data's creation or transfer; 0 while it is still in another mesh
+	// ID is the log index at which the data was created or moved. It is 0 after restoring another mesh's snapshot, until the
+	// data itself has been restored.
+	ID     uint64     `json:"id"`
 	Origin DataOrigin `json:"origin,omitempty"`
 }
 
-// DataOrigin determines what a copy's volumes start with when its host has no directory for the current Data.ID yet.
+// DataOrigin says where the initial contents of a copy's volumes come from: existing files on the host, an empty directory,
+// or a transfer from elsewhere.
 type DataOrigin string
 
 // The origins of data.
@@ -57,7 +62,7 @@ const (
 	DataMoved DataOrigin = "moved"
 )
 
-// Older records where a copy left its earlier data when it started empty.
+// Older is a note of where a copy's previous data remains, after the copy was restarted elsewhere with empty volumes.
 type Older struct {
 	Host  string `json:"host"`
 	Index uint64 `json:"index"`        // log index at which the copy started without its earlier data
@@ -80,7 +85,7 @@ func (a App) findHome(n int) (int, bool) {
 	return slices.BinarySearchFunc(a.Homes, n, func(h Home, n int) int { return cmp.Compare(h.N, n) })
 }
 
-// withHome returns a copy of a.Homes in which h is added, or replaces the home with the same number.
+// withHome returns a new list of the app's data locations, with the entry for one copy added or replaced.
 func (a App) withHome(h Home) []Home {
 	i, ok := a.findHome(h.N)
 	list := slices.Clone(a.Homes)
@@ -91,7 +96,7 @@ func (a App) withHome(h Home) []Home {
 	return slices.Insert(list, i, h)
 }
 
-// checkHomes checks the invariants of homes in a snapshot.
+// checkHomes validates an app's list of data locations after a snapshot has been read.
 func (a App) checkHomes() error {
 	for i, h := range a.Homes {
 		if h.N < 0 || h.N >= intent.MaxCopies || i > 0 && h.N <= a.Homes[i-1].N || len(h.Holders) > MaxHolders {
@@ -136,7 +141,8 @@ func (ed *dataLocationEditor) checkPlacement(p Placement, r *Rehomed) *Rejected 
 	return nil
 }
 
-// dataRelocationFor returns the entry of c.Rehomed for a copy, or nil.
+// dataRelocationFor returns the entry that allows a copy to start on another host than the one that had its data. It returns
+// nil if the command has no such entry.
 func (c Place) dataRelocationFor(key CopyKey) *Rehomed {
 	for i := range c.Rehomed {
 		if c.Rehomed[i].Copy == key && c.Rehomed[i].Host == "" {
@@ -146,15 +152,17 @@ func (c Place) dataRelocationFor(key CopyKey) *Rehomed {
 	return nil
 }
 
-// IsOn reports whether the home is on the given host. It compares ids too, because a later host may reuse the name.
+// IsOn reports whether the copy's data is on the given host. It compares ids as well as names, because a new host may reuse
+// a name.
 func (h Home) IsOn(host Host) bool { return h.Host == host.Name && h.HostID == host.ID }
 
-// Foreign reports whether the home was restored from another mesh's snapshot, and its data has yet to arrive in this
-// mesh.
+// Foreign reports whether the copy's data has yet to be brought into this mesh. That is the case after restoring another
+// mesh's snapshot, which lists the apps but contains none of their files.
 func (h Home) Foreign() bool { return h.Data.ID == 0 }
 
-// BeginsWithout reports whether a copy automatically starts with empty volumes when the host with its data is lost. A copy
-// that was restored from another mesh and has backups does not: a backup of its empty volumes would become the newest one.
+// BeginsWithout reports whether a copy may restart with empty volumes once the host with its data is lost. The app's spec
+// normally decides. The exception is a backed-up app that was imported from another mesh and still awaits its data. If it
+// started empty, the empty volumes would be backed up, and a restore of the latest backup would return nothing.
 func (a App) BeginsWithout(h Home) bool {
 	_, saved := a.Spec.Backup()
 	return a.Spec.BeginsEmpty() && (!saved || !h.Foreign())
@@ -200,9 +208,10 @@ func (ed *dataLocationEditor) setHomes(e *AppEntry, homes []Home) {
 	ed.tx.changed, ed.tx.changedHomes[e.Spec.Name] = true, true
 }
 
-// checkSpecKeepsVolumeData rejects a specification that would replace a used volume by an empty one. That happens when the volume's
-// directory changes, which depends on its name and on whether it has a path. From feature level LineageLevel on, a volume
-// with a path may be replaced by one of another name, with the same user consent as its removal.
+// checkSpecKeepsVolumeData rejects a spec change that would silently leave an app with an empty volume. Renaming a volume,
+// or adding or removing its mount path, changes its directory on disk, and the files do not follow. From feature level
+// LineageLevel on, renaming a volume that has a mount path is allowed. It counts as deleting the old volume, which the user
+// must confirm.
 func (ed *dataLocationEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(spec.Name))
 	if !ok || len(e.Homes) == 0 {
@@ -221,7 +230,8 @@ func (ed *dataLocationEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejecte
 	before, after := e.Spec.VolumeDirs(), spec.VolumeDirs()
 	for _, old := range e.Spec.OwnVolumes() {
 		dir := e.Spec.VolumeDir(old)
-		// A volume that has never worked, such as one with a path that hosts refuse, may be corrected.
+		// Protect only volumes that can hold data: those of the stable version, and those in which files were seen. Users
+		// can then still fix a volume that was misconfigured from the start.
 		used := e.Stable != "" && slices.Contains(e.specForHost(e.Stable).VolumeDirs(), dir) ||
 			slices.ContainsFunc(e.Homes, func(h Home) bool { return h.Checkpoint.Filled.Has(dir) })
 		removable := ed.state.level >= LineageLevel && e.Spec.Volumes[old].Path != ""
@@ -236,8 +246,8 @@ func (ed *dataLocationEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejecte
 	return nil
 }
 
-// updateHomesForSpec updates the homes after a change of specification. When an app gets its first
-// volume, each copy's current host becomes its home.
+// updateHomesForSpec adjusts the recorded data locations after an app's spec has changed. For example, when an app gets its
+// first volume, each copy is pinned to the host that it runs on.
 func (ed *dataLocationEditor) updateHomesForSpec(next *App, before App) {
 	_, hadMirror := before.Spec.Mirror()
 	_, hasMirror := next.Spec.Mirror()
@@ -257,9 +267,9 @@ func (ed *dataLocationEditor) updateHomesForSpec(next *App, before App) {
 	}
 }
 
-// trimCopiesForLowerCount handles a lowered count while some copies have data but no placement. It unplaces the
-// highest-numbered copies, so that an unplaced copy with a lower number is kept instead. The planner cannot do this, because
-// it cannot distinguish such a copy from one that an earlier scale-down removed.
+// trimCopiesForLowerCount makes a scale-down remove the highest copy numbers, even while a lower one is waiting for the host
+// with its data. Say db/0 has no placement, db/1 runs, and the count drops to 1: db/1 is removed. The planner cannot decide
+// this later, because db/0 would look like a leftover of an earlier scale-down.
 func (ed *dataLocationEditor) trimCopiesForLowerCount(next *App, before App) {
 	count := next.Spec.Copies()
 	if ed.state.level < LineageLevel || count >= before.Spec.Copies() || !next.KeepsData() || next.Spec.BeginsEmpty() || next.Spec.PerHost || next.IsJob() {
@@ -289,9 +299,9 @@ func (ed *dataLocationEditor) trimCopiesForLowerCount(next *App, before App) {
 	}
 }
 
-// forgetHost drops a removed host from all mirrors. It also deletes the Home records of the host's per-host copies, because
-// no copy waits for that data. From feature level RetentionLevel on, it keeps records that refer to a host of the same name
-// in another mesh.
+// forgetHost cleans up after a host is removed. The host is dropped from all mirrors. Data that per_host apps had there is
+// forgotten, because no copy will need it again. From feature level RetentionLevel on, the host's id must match as well as
+// its name. This spares records that were imported from another mesh's snapshot.
 func (ed *dataLocationEditor) forgetHost(host Host) {
 	ed.forgetMirrorHost(host.Name)
 	there := func(h Home) bool { return h.IsOn(host) || h.Host == host.Name && ed.state.level < RetentionLevel }
@@ -304,7 +314,7 @@ func (ed *dataLocationEditor) forgetHost(host Host) {
 	}
 }
 
-// Stranded reports whether the host that has the data of h is not in the mesh.
+// Stranded reports whether a copy's data is on a host that does not belong to the mesh.
 func (s *State) Stranded(h Home) bool {
 	host, ok := s.Host(h.Host)
 	return !ok || !h.IsOn(host)

@@ -8,26 +8,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// HostBlock is a stored host block: declared settings for one host or for all. The host that it names need not exist.
+// HostBlock is a stored host "NAME" {...} declaration, which configures the agent of one host or of all hosts. The named
+// host need not exist.
 type HostBlock struct {
 	Spec     intent.Host `json:"spec"`
 	Set      string      `json:"set,omitempty"`
 	Modified uint64      `json:"modified"`
 }
 
-// DeleteHostBlock removes a host block.
+// DeleteHostBlock is the command that removes a host "NAME" {...} declaration of agent settings. The host itself stays in
+// the mesh.
 type DeleteHostBlock struct {
 	Name string `json:"name"`
 }
 
-// HostBlocksOf returns all host blocks, sorted by name. Without any it returns nil, so that a command that carries the
-// result needs no higher mesh level.
+// HostBlocksOf returns all declared host configurations, sorted by name. If there are none, the result is nil rather than
+// empty. A command with a non-nil list would count as using this feature, which older meshes do not allow.
 func HostBlocksOf(s *State) []HostBlock { return append([]HostBlock(nil), listValues(s.hostBlocks)...) }
 
 func hostBlockOf(s *State, name string) (HostBlock, bool) { return lookupValue(s.hostBlocks, name) }
 
-// RepeatedHostBlocks returns the keys of the host blocks in an apply that equal the stored ones. Repeating a block
-// needs no rights, so that several projects and their pipelines can apply one file.
+// RepeatedHostBlocks returns the keys of the host configurations that an apply would leave unchanged. These need no
+// permission, so several projects can include the same host settings in their files.
 func RepeatedHostBlocks(s *State, in intent.Intents) (keys []string) {
 	for _, spec := range in.Hosts {
 		if b, ok := hostBlockOf(s, spec.Name); ok && sameEncoding(b.Spec, spec) {
@@ -37,9 +39,8 @@ func RepeatedHostBlocks(s *State, in intent.Intents) (keys []string) {
 	return keys
 }
 
-// WithoutForeignBlocks filters out the host blocks that are already stored, with the same content, outside of the given set
-// of declarations. Storing such a block again would take it out of its own set, and a prune of that set could then not
-// remove it.
+// WithoutForeignBlocks drops the host configurations that are already stored, unchanged, but do not belong to the named
+// project. Applying one again from here would make it ownerless. Its original project could then not prune it.
 func WithoutForeignBlocks(s *State, set string, blocks []intent.Host) []intent.Host {
 	return slices.DeleteFunc(slices.Clone(blocks), func(spec intent.Host) bool {
 		b, ok := hostBlockOf(s, spec.Name)
@@ -47,12 +48,13 @@ func WithoutForeignBlocks(s *State, set string, blocks []intent.Host) []intent.H
 	})
 }
 
-// UnknownHostBlock rejects a request that names no host block of the mesh.
+// UnknownHostBlock returns the "not found" error for a declaration of host settings.
 func UnknownHostBlock(verb, name string) *Rejected {
 	return reject(RejectUnknown, "%s host block %q: there is no such declaration (ganglion show)", verb, Clip(name))
 }
 
-// WithHostBlocks returns the state that results from applying only the host blocks of c to s.
+// WithHostBlocks previews an apply's changes to host configurations, and ignores its other declarations. If those changes
+// are invalid, it returns the state unchanged.
 func WithHostBlocks(s *State, c PutIntents) *State {
 	t := newTxn(s, s.revision+1, Command{})
 	if (hostBlockEditor{t.state, t}).store(c) != nil {
@@ -61,14 +63,15 @@ func WithHostBlocks(s *State, c PutIntents) *State {
 	return t.state
 }
 
-// hostBlockEditor stores and removes host blocks. Hosts receive the resulting settings later, through GiveSettings commands.
+// hostBlockEditor stores and removes the declarations that configure hosts' agents. The settings reach the hosts later, one
+// host at a time, through GiveSettings commands.
 type hostBlockEditor struct {
 	state *State
 	tx    *txn
 }
 
-// store stores the host blocks of a PutIntents command. With c.Prune it also deletes the blocks of c.Set that the command
-// does not name.
+// store saves the host configurations of an apply. With pruning, it also deletes those that the same project declared
+// earlier and now omits.
 func (ed hostBlockEditor) store(c PutIntents) *Rejected {
 	var list []HostBlock
 	for _, spec := range c.Intents.Hosts {
@@ -76,7 +79,7 @@ func (ed hostBlockEditor) store(c PutIntents) *Rejected {
 		if !had || !sameEncoding(b.Spec, spec) {
 			b = HostBlock{Spec: spec, Set: cmp.Or(c.Set, b.Set)}
 		} else if c.Set != "" && c.Set != b.Set {
-			b.Set = "" // several sets of declarations contain this block, so none of them may prune it
+			b.Set = "" // declared by more than one project: clear the owner, so that none of them deletes it
 		}
 		list = append(list, b)
 	}

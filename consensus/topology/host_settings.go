@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
-// HostSettings is the merged result of the host blocks, as last sent to one host.
+// HostSettings is the centrally declared agent configuration that was last sent to one host.
 type HostSettings struct {
-	Spec  intent.Host `json:"spec"`  // the block for all hosts merged with this host's own; see DeclaredSettings
+	Spec  intent.Host `json:"spec"`  // the settings for all hosts, merged with the settings for this one
 	Given uint64      `json:"given"` // log index of the GiveSettings command that sent these settings
 }
 
@@ -24,13 +24,15 @@ type GiveSettings struct {
 	Done bool   `json:"done,omitempty"`
 }
 
-// SettingsReport tells the leader which settings a host has applied. Only agents that support host blocks send it.
+// SettingsReport tells the leader which centrally declared settings an agent has applied. Older agents cannot be configured
+// centrally, and do not send it.
 type SettingsReport struct {
-	Given uint64   `json:"given,omitempty"` // log index (HostSettings.Given) of the settings that the agent has fully applied
+	Given uint64   `json:"given,omitempty"` // version of the settings now in effect: the log index at which they were sent
 	Own   []string `json:"own,omitempty"`   // the keys that its agent.hcl sets, except labels
 }
 
-// SourceOf returns where a host gets its configuration keys from: host blocks or its own agent.hcl. r may be nil.
+// SourceOf says which of a host's settings are declared centrally and which come from its local agent.hcl. The report may be
+// nil.
 func SourceOf(r *SettingsReport) hostconfig.Source {
 	if r == nil {
 		return hostconfig.Source{}
@@ -76,7 +78,7 @@ func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// KeysSetIn returns the keys that a block sets.
+// KeysSetIn returns the names of the settings that have a value in a host declaration.
 func KeysSetIn(h intent.Host) (keys []string) {
 	for _, f := range fields.Of(reflect.TypeOf(h)) {
 		if !f.Label && f.IsSet(reflect.ValueOf(h)) {
@@ -96,17 +98,18 @@ func SettingsDue(s *State, h *Host) bool {
 
 // SettingsTurn returns the host that has received new settings and has yet to prove healthy with them, or "".
 func SettingsTurn(s *State) string {
-	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // the host was removed during its turn
+	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // no host is being configured, or that host has since been removed
 		return ""
 	}
 	return s.settingsTurn
 }
 
-// DeclareLabels adds the labels from host blocks to the labels of the hosts in obs. They apply to all hosts at once. If
-// they applied host by host, renaming a label would drive copies to the hosts that still have the old one.
+// DeclareLabels merges the centrally declared host labels into the observations, in place. Unlike other host settings,
+// labels take effect on all hosts at once. Otherwise, renaming a label would push copies onto the hosts that still had the
+// old name.
 func DeclareLabels(s *State, obs Observations) {
 	common, _ := hostBlockOf(s, intent.AllHosts)
-	for name, o := range obs.Hosts { // order does not matter
+	for name, o := range obs.Hosts { // each host is updated independently, so map order cannot affect the result
 		if o.Settings == nil {
 			continue
 		}
@@ -119,8 +122,8 @@ func DeclareLabels(s *State, obs Observations) {
 	}
 }
 
-// SupposeSettings returns obs with the labels and host_paths that the hosts will have once they have applied the host
-// blocks of s.
+// SupposeSettings predicts what the hosts will report once they have applied their declared settings. It returns a clone of
+// the observations with updated labels and host_paths.
 func SupposeSettings(s *State, obs Observations) Observations {
 	obs.Hosts = maps.Clone(obs.Hosts)
 	DeclareLabels(s, obs)

@@ -77,14 +77,14 @@ type HostPath struct {
 	Empty bool `json:"empty,omitempty"`
 }
 
-// HostPathsObs holds what a host has reported about its paths.
+// HostPathsObs is a host's report on the file system paths that apps want to mount: which are allowed, and which exist.
 type HostPathsObs struct {
 	Allowed HostPaths
 	Found   []HostPath // sorted by Path
 
 	Settings *SettingsReport // the host's report on where its settings come from
-	// Supposed is set if Allowed is a prediction that the host has not applied yet. Paths then count as present unless
-	// the host has reported them missing.
+	// Supposed marks a simulated report, whose allow list comes from settings that the host has not applied yet. A path is
+	// then assumed to exist unless the host has reported it missing.
 	Supposed bool
 }
 
@@ -103,8 +103,8 @@ func (o *HostPathsObs) Find(path string) (p HostPath, known bool) {
 // MountRefusal explains why a host cannot provide the mounts of a copy. The zero value means that it can.
 type MountRefusal struct {
 	Text string // completes the sentence "the host is …"
-	// Forbidden reports whether the host's configuration is the cause. Pending reports whether the
-	// host has yet to answer.
+	// Forbidden is true if the host does not permit the mount. Pending is true if the host has not yet reported whether the
+	// path exists.
 	Forbidden, Pending bool
 }
 
@@ -184,7 +184,8 @@ func PathsOf(app intent.App) (paths []string) {
 	return paths
 }
 
-// MountedPaths returns the sorted host paths that any kept version of any app mounts or uses as devices.
+// MountedPaths returns the sorted host paths that apps mount or use as devices. It includes the old app versions that are
+// stored for rollback.
 func MountedPaths(s *State) (paths []string) {
 	for app := range radix.Values(s.apps) {
 		for version := range app.Versions { // order does not matter

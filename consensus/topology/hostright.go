@@ -8,12 +8,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// HostRight is a field of an app that gives its copies more access to a host than an unprivileged user or a default
-// Docker container has.
+// HostRight describes a setting that gives an app privileged access to its host, such as a host mount or an added
+// capability. The baseline is an unprivileged user, or a default Docker container.
 type HostRight struct {
 	Field string // path of the field in the app's declaration, such as "run.privileged"
 	Does  string // the effect, as a phrase that follows Field
-	Way   string // advice on how to avoid the field; if empty, the advice is to remove it
+	Way   string // suggested unprivileged alternative; if empty, the user is told to remove the setting
 }
 
 func (h HostRight) String() string { return h.Field + " " + h.Does }
@@ -21,8 +21,8 @@ func (h HostRight) String() string { return h.Field + " " + h.Does }
 // FirstUnprivilegedPort is the lowest port that any user may bind, by Linux's default.
 const FirstUnprivilegedPort = 1024
 
-// HostRightOf returns the first field of an app that gives extra access to hosts. beside holds the apps that are applied
-// together with it; they take precedence over stored apps of the same name.
+// HostRightOf returns the first setting that gives an app privileged access to hosts, if there is one. Other apps that it
+// refers to are looked up first in appliedApps, the apps of the same apply, and then in the state.
 func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool) {
 	rights := hostAccessOfNativeApp(app)
 	if app.Run.Image != "" {
@@ -56,8 +56,9 @@ func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool
 // in the container can create a device node, which the other app's process can open on the host.
 func MixesKinds(a, b intent.App) bool { return (a.Run.Image == "") != (b.Run.Image == "") }
 
-// hostAccessOfContainer returns the fields that give an app with an image extra access to hosts. run.user is not one of them,
-// because a user id gives no access without the host's network or processes.
+// hostAccessOfContainer lists the settings that give a container privileged access to its host. Choosing run.user does not
+// count. The user id matters outside the container only if it shares the host's network or PID namespace, and those settings
+// are listed already.
 func hostAccessOfContainer(app intent.App) (rights []HostRight) {
 	run := app.Run
 	add := func(has bool, field, does, way string) {
@@ -79,8 +80,9 @@ func hostAccessOfContainer(app intent.App) (rights []HostRight) {
 	return rights
 }
 
-// hostAccessOfNativeApp returns the fields that give an app without an image extra access to hosts. Paths of files and volumes
-// count, because their mount points are created on the host.
+// hostAccessOfNativeApp lists the privileged settings of an app that runs directly on the host, without a container.
+// Absolute paths for files and volumes count as privileged, because their mount points are created in the host's file
+// system.
 func hostAccessOfNativeApp(app intent.App) (rights []HostRight) {
 	add := func(has bool, field, does, way string) {
 		if has {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ImageLevel is the mesh level that introduced container images.
+// ImageLevel is the feature level that a mesh must have reached to run container images.
 const ImageLevel = 6
 
 // MaxNamedImages is how many images a mesh keeps by name.
@@ -32,7 +32,7 @@ type NamedImage struct {
 	Owner Rights `json:"owner,omitzero"`
 }
 
-// SetImageRoot sets whether copies of images may have the rights of root.
+// SetImageRoot is the command that allows or forbids running containers with root privileges.
 type SetImageRoot struct {
 	Off bool `json:"off,omitempty"`
 }
@@ -94,8 +94,8 @@ func (im Images) Forbidden(run intent.Run) string {
 	}
 }
 
-// checkRunPolicies rejects a version that the signing policy or the policy on images does not admit. what
-// names the operation in the rejection.
+// checkRunPolicies rejects an app version that lacks a required signature, or that runs a container as root where this is
+// forbidden. The operation string is the prefix of the error message.
 func checkRunPolicies(s *State, what string, spec intent.App) *Rejected {
 	why := s.images.Forbidden(spec.Run)
 	for _, r := range s.keyring.refuseUnsigned(spec) {
@@ -107,7 +107,7 @@ func checkRunPolicies(s *State, what string, spec intent.App) *Rejected {
 	return nil
 }
 
-// checkRestorable rejects the restore of an app with a version that the policy does not admit.
+// checkRestorable rejects restoring an app whose container needs root privileges, if the mesh has image_root=off.
 func (im Images) checkRestorable(app string, run intent.Run) *Rejected {
 	if why := im.Forbidden(run); why != "" {
 		return reject(RejectConflict, "restore app %s: %s; or run ganglion mesh set image_root=on; nothing was changed", app, why)

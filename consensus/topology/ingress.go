@@ -30,8 +30,8 @@ type DeleteIngress struct{}
 type AppRoute struct {
 	App string `json:"app"`
 	intent.Route
-	// GuardedPort replaces Port if the route restricts its Clients. A host of an earlier release ignores both
-	// GuardedPort and Clients. It then finds no port, and so cannot forward requests from clients that are not allowed.
+	// GuardedPort holds the port name of a route that admits only some clients; Port is then empty. This makes old agents
+	// fail closed. They do not know about client restrictions, but without a port they cannot serve the route at all.
 	GuardedPort string `json:"guarded_port,omitempty"`
 }
 
@@ -53,8 +53,8 @@ type RouteStatus struct {
 	Why   string `json:"why,omitempty"`   // why the certificate could not be obtained or renewed
 	// Failing is when the attempts to get a certificate began to fail, in Unix seconds. It is 0 if they are not failing.
 	Failing int64 `json:"failing,omitempty"`
-	// AppUntil is the expiry time of an older certificate that the app still has as a secret. It is set only if that
-	// time is near or past.
+	// AppUntil warns about an app that loads the route's certificate itself and has not received the renewed one. It is the
+	// expiry time of the certificate that the app still uses. It is set only if that time is near or past.
 	AppUntil int64 `json:"app_until,omitempty"`
 }
 

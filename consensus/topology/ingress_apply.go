@@ -14,8 +14,8 @@ type ingressEditor struct {
 	tx    *txn
 }
 
-// store stores the ingress that an apply declares. If the apply declares none and prunes the ingress's set, store
-// deletes it.
+// store saves the ingress declaration of an apply. With pruning, it deletes a declaration that the same project made earlier
+// and now omits.
 func (ed *ingressEditor) store(c PutIntents) {
 	switch old := ed.state.ingress; {
 	case c.Intents.Ingress != nil:

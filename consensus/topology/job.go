@@ -7,8 +7,8 @@ import (
 // Job records the runs of an app of kind once or schedule. Times are Unix seconds by the clock
 // of the leader that recorded them, the only clock available to a schedule.
 type Job struct {
-	// Schedule is the cron schedule that was in force when the field From was last set. It is empty if From was never set,
-	// or if the app has been stopped since.
+	// Schedule is the cron expression that the leader is currently tracking for this job. It is empty until tracking starts,
+	// and is cleared when the app is stopped.
 	Schedule string `json:"schedule,omitempty"`
 	From     int64  `json:"from,omitempty"` // scheduled times up to this one have been run or skipped
 	Run      Run    `json:"run,omitzero"`   // the last run that began
@@ -49,15 +49,15 @@ type RecordRuns struct {
 // and that a new run begins.
 type RunRecord struct {
 	App string `json:"app"`
-	Of  uint64 `json:"of,omitempty"` // Run.Index of the job's latest run when this record was made
+	Of  uint64 `json:"of,omitempty"` // guards against stale updates: must equal Run.Index of the job's latest run
 	At  int64  `json:"at"`           // now, by the leader's clock
 
-	Outcome RunOutcome `json:"outcome,omitempty"` // set to end the active run, which the field Of identifies
+	Outcome RunOutcome `json:"outcome,omitempty"` // if set, the active run ends with this outcome
 	Why     string     `json:"why,omitempty"`
 	Host    string     `json:"host,omitempty"`
 
-	// Schedule, if set, must equal the app's schedule. The job then records that all scheduled times up to the field From
-	// have been run or skipped.
+	// Schedule and From advance the job's position in its cron schedule. The first must equal the app's cron expression, or
+	// be empty for no change. The second is the time up to which all due runs have been started or skipped.
 	Schedule string `json:"schedule,omitempty"`
 	From     int64  `json:"from,omitempty"`
 	Passed   string `json:"passed,omitempty"`  // why scheduled runs were skipped; like Overlap, it is used only in events
@@ -101,7 +101,8 @@ func (a App) TriesAgain() bool {
 	return a.Rollout.Outcome == OutcomeHeld || a.Spec.Once && a.Job.Run.Outcome == RunFailed
 }
 
-// maxRegularCopies returns the maximum number of regular copies of an app. It does not apply to per-host apps.
+// maxRegularCopies returns how many copies an app may have, not counting the temporary extra ones of a rollout or move. It
+// does not apply to per-host apps.
 func (a App) maxRegularCopies() int {
 	if a.IsJob() {
 		return 1

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// MaxKept is how many directories with kept data a host reports, the newest first.
+// MaxKept limits how many unused but retained data directories a host reports. The newest ones are reported.
 const MaxKept = 200
 
 // KeptData is a data directory that a host keeps although no copy uses it.
@@ -19,12 +19,13 @@ type KeptData struct {
 	Bytes   int64     `json:"bytes"`
 	More    bool      `json:"more,omitempty"`   // the size is a lower bound
 	Written time.Time `json:"written,omitzero"` // modification time of the newest file
-	// Until is when the host deletes the data. It is zero while the data is still in the copy's directory; Number then
-	// holds its Data.ID.
+	// Until is when the host will delete the data. It is zero if the data has not been moved out of the copy's directory
+	// yet. Only in that case is the Number field set, to the id (Data.ID) of that data.
 	Until   time.Time `json:"until,omitzero"`
 	Number  uint64    `json:"number,omitempty"`
 	Lineage Lineage   `json:"lineage,omitempty"`
-	// Relation compares the kept data with the copy's current data. It is empty if that is unknown.
+	// Relation says how this directory's contents relate to the copy's current data, for example older or newer. It is empty
+	// if that is unknown.
 	Relation Relation `json:"relation,omitempty"`
 }
 
@@ -36,7 +37,7 @@ func KeptID(parts ...string) string {
 // ValidKeptID reports whether id has the form of a result of KeptID.
 func ValidKeptID(id string) bool { return len(id) == 10 && strings.Trim(id, "0123456789abcdef") == "" }
 
-// RestoreCommand returns the CLI command that starts the copy on this kept data.
+// RestoreCommand returns the CLI command that restores the copy from this retained directory.
 func (k KeptData) RestoreCommand() string {
 	return "ganglion volume restore " + k.Copy.String() + " " + k.ID
 }

@@ -18,7 +18,7 @@ type declaration struct {
 // through a separate editor for each kind, because their checks and effects have little in common.
 type declarationKind struct {
 	name        string // name of the kind, such as intent.ChangeApp
-	liveOwnable bool   // whether a live program may own declarations of this kind
+	liveOwnable bool   // whether live programs (users' controllers) may create declarations of this kind
 	all         func(*State) []declaration
 	find        func(s *State, name string) (declaration, bool)
 	inRestore   func(Restore) []declaration
@@ -109,7 +109,8 @@ func splitDeclarationKey(key string) (declarationKind, string) {
 	return declarationKinds[0], key
 }
 
-// isForbiddenToLivePrograms reports whether the key names a kind of intent that a live program cannot own.
+// isForbiddenToLivePrograms reports whether a declaration is of a kind that only users may manage, such as a backup target.
+// Live programs, the controllers that the leader runs, may declare only apps, reflex rules and sensors.
 func isForbiddenToLivePrograms(key string) bool {
 	k, _ := splitDeclarationKey(key)
 	return !k.liveOwnable
@@ -126,7 +127,8 @@ func (s *State) ModifiedOf(key string) uint64 {
 	return d.modified
 }
 
-// SetOf returns the set that an intent belongs to. key is the name of an app, or a result of KeyOf.
+// SetOf returns the project that a declaration belongs to, which is the name given to "apply --set". The key is an app name,
+// or a result of KeyOf.
 func (s *State) SetOf(key string) (set string, exists bool) {
 	d, ok := s.findDeclaration(key)
 	return d.set, ok
@@ -141,7 +143,7 @@ func (s *State) DeclaredAs(key string) (in intent.Intents, exists bool) {
 	return in, ok
 }
 
-// Declared returns the intents of a set, or all intents if set is empty.
+// Declared returns the declarations that were applied under the given "--set" name. An empty name selects all declarations.
 func (s *State) Declared(set string) intent.Intents {
 	return s.intentsMatching(func(d declaration) bool { return set == "" || d.set == set })
 }

@@ -19,8 +19,8 @@ type Lease struct {
 	// is on the boot clock.
 	Boot  string `json:"boot"`
 	Token uint64 `json:"token"` // fencing token: the log index at which the lease was granted
-	// Renewed is the log index of the grant or of the last logged renewal. Most renewals stay in the leader's memory. A
-	// change of Renewed raises neither the revision nor the index of any assignments.
+	// Renewed is the log index of the last renewal that was written to the Raft log, or else of the grant. Most renewals
+	// stay in the leader's memory. Even a logged renewal wakes no watchers and sends nothing to hosts.
 	Renewed uint64 `json:"renewed"`
 	// RenewedAt is the time of the grant or of the last logged renewal, in Unix milliseconds. It shows until when a lost
 	// copy may have written data, and does not affect the lease's expiry.
@@ -39,14 +39,14 @@ type HeldLease struct {
 	Token uint64        `json:"token"`
 	Boot  string        `json:"boot"`
 	Hold  time.Duration `json:"hold"`  // how long a renewal lasts from when it was sent
-	Fence time.Duration `json:"fence"` // the longest time between the stop signal and the deadline
+	Fence time.Duration `json:"fence"` // how long before the lease expires the copy may get its stop signal, at most
 }
 
 // Timers holds the durations that govern the expiry of a lease.
 type Timers struct {
-	Hold  time.Duration `json:"hold"`  // L_h: how long a holder may run from when it sent the renewal
-	Kill  time.Duration `json:"kill"`  // time after the lease's deadline by which the copy is certainly dead (K)
-	Grace time.Duration `json:"grace"` // how long the leader waits after the last renewal before a new grant (L_g)
+	Hold  time.Duration `json:"hold"`  // how long the holder may keep running after it sent a successful renewal
+	Kill  time.Duration `json:"kill"`  // the longest that killing the copy can take once the lease has expired
+	Grace time.Duration `json:"grace"` // how long the leader waits after the last renewal before it grants a new lease
 }
 
 // DefaultTimers returns the timers of a mesh that configures none.
@@ -81,8 +81,8 @@ func (t Timers) Check() error {
 	return errors.Join(errs...)
 }
 
-// Fence returns the longest time between a copy's stop signal and the expiry of its lease. It is 3 s, or less if Hold
-// is below 10 s.
+// Fence returns the most time that a copy gets to shut down gracefully before its lease expires. That is 30% of the lease's
+// duration, capped at 3 seconds.
 func (t Timers) Fence() time.Duration { return min(maxFence, t.Hold*3/10) }
 
 // Renew returns the interval at which a holder renews its lease.
@@ -104,9 +104,9 @@ func (t Timers) OrDefault() Timers {
 	return t
 }
 
-// Grant gives a host a lease. Within a Place command it leases a singleton, whose copy the same command must place on that
-// host. As a command of its own it leases an address. Prev and Renewed must equal the Token and Renewed of the previous
-// lease, or be zero if there was none. A mismatch rejects the command.
+// Grant gives a host a lease. As a command of its own, it leases a floating IP. For a singleton app, it is part of the
+// command that places the copy on that host. It works like a compare-and-swap: the Prev and Renewed fields must hold the
+// previous lease's fencing token and last renewal index. Both are zero if there was no lease.
 type Grant struct {
 	App     string `json:"app"`
 	Host    string `json:"host"`
@@ -128,8 +128,9 @@ type LeaseRef struct {
 	Token uint64 `json:"token"`
 }
 
-// EndLease ends a lease permanently. If the holder released the lease, Renewed is 0. If the grace period expired,
-// Renewed must match the lease, so that a later renewal rejects the command.
+// EndLease is the command that ends a lease for good. When the leader expires a lease, it sets the Renewed field to the last
+// renewal that it saw. The command then fails if the holder has renewed in the meantime. A voluntary release leaves the
+// field 0.
 type EndLease struct {
 	App     string `json:"app"`
 	Token   uint64 `json:"token"`
@@ -139,7 +140,7 @@ type EndLease struct {
 // LeaseObs is the leader's observation of a lease.
 type LeaseObs struct {
 	Token   uint64        // Lease.Token of the observed lease
-	Renewed uint64        // Lease.Renewed of the observed lease
+	Renewed uint64        // log index of the lease's last logged renewal at the time that the leader measured Age
 	Age     time.Duration // time since the last renewal or the start of the term, by the leader's boot clock
 	Ended   bool          // the lease holder reports that its copy has ended and will not restart under this lease
 }

@@ -5,27 +5,28 @@ import (
 	"reflect"
 )
 
-// Level is the highest mesh level that this release understands. The mesh level is the feature version that all voters
-// share. A release that adds a command, or a field of a command or of the state, raises Level and lists the addition in
-// features.
+// Level is the highest feature level that this release supports. A mesh's feature level says which commands and fields all
+// of its voters understand. When you add a command or a stored field for a new release, increase this constant and add an
+// entry to the table in level_features.go.
 const Level = 9
 
-// AccessLevel is the mesh level that introduced secrets, tokens with limits, operators and key rotation.
+// AccessLevel is the feature level that introduced secrets, restricted tokens, operator accounts and key rotation.
 const AccessLevel = 5
 
-// RetentionLevel is the level from which the mesh keeps earlier values of secrets.
+// RetentionLevel is the feature level from which the mesh keeps earlier values of secrets.
 const RetentionLevel = 7
 
-// LineageLevel is the level from which the state records the lineage of data.
+// LineageLevel is the feature level from which the mesh tracks the version history of volume data.
 const LineageLevel = 8
 
-// RepairLevel is the mesh level that introduced local repairs, and reflexes that read the output of copies.
+// RepairLevel is the feature level that added two self-healing features: repair commands that a host may run without a
+// leader, and rules that match on an app's log output.
 const RepairLevel = 9
 
 // Release describes the log entries that a release understands.
 type Release struct {
 	Level    uint
-	Features []Feature // additions since the first release; fields that none of them lists have level 0
+	Features []Feature // everything added since the first release; unlisted fields are always allowed
 }
 
 // ThisRelease returns the running release.
@@ -45,7 +46,8 @@ func (e *AboveLevelError) Error() string {
 	return fmt.Sprintf("%s needs level %d of the mesh, and there is %d: upgrade the agents of all voters first (ganglion peers lists them)", e.What, e.Needs, e.Have)
 }
 
-// Fits returns an *AboveLevelError if the command sets a field that voters of the given level may not understand.
+// Fits checks that a command uses only features that exist at the given feature level. Otherwise it returns an
+// *AboveLevelError, because voters on an older release could not decode the command.
 func (r Release) Fits(c Command, level uint) error {
 	if c.SetLevel != nil && c.SetLevel.Level > r.Level {
 		return &AboveLevelError{What: "raising the level", Needs: c.SetLevel.Level, Have: r.Level}
@@ -60,7 +62,8 @@ func (r Release) Fits(c Command, level uint) error {
 // featureByField maps "package.Type.Field" to the feature that added the field.
 type featureByField map[string]Feature
 
-// fieldsAboveLevel returns the fields that a voter of the given level does not know.
+// fieldsAboveLevel returns the fields that were introduced after the given feature level, and that older voters therefore
+// cannot decode.
 func (r Release) fieldsAboveLevel(level uint) featureByField {
 	above := featureByField{}
 	for _, f := range r.Features {
@@ -105,10 +108,11 @@ func (above featureByField) rejectUsedFeatures(v reflect.Value, level uint) erro
 	return nil
 }
 
-// SetLevel raises the mesh level. It is proposed once every voter understands that level.
+// SetLevel is the command that raises the mesh's feature level, which enables newer commands and fields. It is proposed once
+// all voters run a release that supports them.
 type SetLevel struct {
 	Level uint `json:"level"`
 }
 
-// Level returns the mesh level: the feature version that all voters understand. It never falls.
+// Level returns the mesh's feature level: the version of the log format that all voters understand. It never falls.
 func (s *State) Level() uint { return s.level }

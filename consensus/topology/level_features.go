@@ -10,7 +10,7 @@ import (
 
 // Feature is an addition to the commands or the state since the first release.
 type Feature struct {
-	// Level is the mesh level that introduced the feature.
+	// Level is the feature level that the mesh must have reached before this feature can be used.
 	Level uint
 	// Name is the feature as users know it. It is empty for internal fields, which are set only together with a named
 	// feature.
@@ -19,8 +19,9 @@ type Feature struct {
 	// included.
 	Fields []string
 
-	// usedBy reports whether an app uses the feature. It is set only if the agent on the copy's host must support the
-	// feature. onHost names the feature in the message "an earlier release, which knows no …"; it defaults to Name.
+	// usedBy reports whether an app uses the feature, so that the app can be kept off hosts with older agents. It is nil if
+	// only the voters need to support the feature. nameInHostError, if set, replaces Name in the message that explains why
+	// such a host was ruled out.
 	usedBy func(intent.App) bool
 	onHost string
 }
@@ -41,8 +42,8 @@ var features = []Feature{
 		"topology.Command.SetTransfer", "topology.Command.RecordData", "topology.image.Transfers",
 	}},
 
-	// The service features need no usedBy function. A host of any level may lack service addresses, so placement checks
-	// HostObs.NoServices instead.
+	// These entries have no check of the host's release. Even an up-to-date host may lack support for service addresses, so
+	// hosts report that directly, in HostObs.NoServices.
 	{Level: ServiceLevel, Name: "after", Fields: []string{"intent.App.After"}},
 	{Level: ServiceLevel, Name: "a reference to another app", Fields: []string{"topology.PutIntents.Refers"}},
 	{Level: ServiceLevel, Name: "the service number of a port", Fields: []string{"intent.Port.Service"}},
@@ -109,8 +110,8 @@ var features = []Feature{
 		"topology.Trust.Rotation",
 	}},
 
-	// The image features need no usedBy function. A host of any level may be unable to run images, so placement checks
-	// HostObs.NoImages instead.
+	// These entries have no check of the host's release. Even an up-to-date host may be unable to run containers, so hosts
+	// report that directly, in HostObs.NoImages.
 	{Level: ImageLevel, Name: "an image", Fields: []string{"intent.Run.Image", "topology.Command.NameImage"}},
 	{Level: ImageLevel, Name: "image_root", Fields: []string{"topology.Command.ImageRoot"}},
 	{Level: ImageLevel, Fields: []string{
@@ -326,8 +327,8 @@ func anyVolumePredicate(uses func(intent.Volume) bool) func(intent.App) bool {
 	return func(a intent.App) bool { return slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), uses) }
 }
 
-// UnknownFeature names a feature of spec that the host's agent would ignore, or returns "".
-// The level of the mesh covers only voters: any other host may run an earlier release.
+// UnknownFeature returns the name of a feature that an app uses but this host's agent is too old to support, or "". The
+// mesh-wide compatibility check is not enough here, because it considers only the voters' releases.
 func (o HostObs) UnknownFeature(spec intent.App) string {
 	for _, f := range features {
 		if f.usedBy != nil && f.Level+o.LevelsBehind > Level && f.usedBy(spec) {

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Lineage identifies a copy's data, and records the history that led to one particular state of that data. An empty Lineage
-// means unknown: earlier releases record none. agent/data/DESIGN.md explains its use.
+// Lineage is the version history of a copy's data. Comparing two of them shows whether a mirror or backup is older, newer or
+// has diverged. The empty value means unknown, as earlier releases record none. agent/data/DESIGN.md explains its use.
 //
-// Its text is the identity, and then one ":TIMELINE.POSITION" for each timeline, the oldest first.
-// The position is the last state of that timeline that the data includes. It is a string, so that
-// the types that carry it are comparable.
+// The format is "ID:BRANCH.POSITION:BRANCH.POSITION...", in hex, oldest branch first. ID names the data set. A branch,
+// called a timeline as in PostgreSQL, starts at each restore or failover, for example. Its position is a counter of the
+// changes made on it. The type is a string so that structs which contain it stay comparable.
 type Lineage string
 
 // Relation describes how two states of a copy's data are related by their history.
@@ -28,10 +28,11 @@ const (
 )
 
 const (
-	// maxTimelines is the maximum number of timelines in a Lineage. An ancestor whose timeline was dropped compares as
-	// forked, so its data is kept.
+	// maxTimelines limits how many branches a data history remembers. Forgetting a branch is safe: old data from it then
+	// looks diverged rather than outdated, so it is not overwritten.
 	maxTimelines = 32
-	// wholeTimeline is the position that includes all states of a timeline.
+	// wholeTimeline is the largest position on a branch of a data history. It means "includes every change ever made on this
+	// branch".
 	wholeTimeline = math.MaxUint32
 )
 
@@ -40,7 +41,8 @@ type lineageTimeline struct {
 	position uint32
 }
 
-// parse splits a Lineage into its identity and its timelines. It returns no timelines if l is unknown or malformed.
+// parse decodes a data history into the id of the data set and its list of branches. The list is nil if the text is empty or
+// malformed.
 func (l Lineage) parse() (identity uint64, lines []lineageTimeline) {
 	parts := strings.SplitN(string(l), ":", maxTimelines+1)
 	identity, _ = strconv.ParseUint(parts[0], 16, 64) // parse errors are caught below, by re-encoding the result and comparing
@@ -68,11 +70,12 @@ func lineageOf(identity uint64, lines []lineageTimeline) Lineage {
 	return Lineage(b)
 }
 
-// ParseLineage returns text as a Lineage, or the empty (unknown) Lineage if text is malformed.
+// ParseLineage validates the text form of a data history. For malformed text it returns the empty value, which means
+// "unknown".
 func ParseLineage(text string) Lineage { return lineageOf(Lineage(text).parse()) }
 
-// Origin returns the id of the first timeline, which began when the data was empty, or 0 if l is unknown. The origin differs
-// for unrelated data, and changes when the data starts over (see Anew).
+// Origin returns the id of the first branch in the data's history, or 0 if the history is unknown. The id stays the same
+// across moves and restores. It changes only when the copy starts over with empty volumes.
 func (l Lineage) Origin() uint64 {
 	if _, lines := l.parse(); lines != nil {
 		return lines[0].id
@@ -80,8 +83,8 @@ func (l Lineage) Origin() uint64 {
 	return 0
 }
 
-// Young reports whether the data has seen no restore, failover, move or agent restart since it began empty. It allows
-// two timelines, because the first mirror round begins the second.
+// Young reports whether the data has been through no restore, failover, move or agent restart since it was created. Each of
+// those adds a branch to the history. The first mirror update adds one too, so up to two branches are normal.
 func (l Lineage) Young() bool {
 	_, lines := l.parse()
 	return len(lines) == 1 || len(lines) == 2
@@ -112,17 +115,19 @@ func descendsFromOrEquals(history, other []lineageTimeline) bool {
 	return slices.ContainsFunc(history, func(t lineageTimeline) bool { return t.id == last.id && t.position >= last.position })
 }
 
-// Tips reports for each Lineage in list whether it is a tip: a state from which no other state in list descends. Each
-// fork has one tip, which may occur several times in list. An unknown Lineage is never a tip.
+// Tips finds the latest versions among several data histories, like the branch heads in git. Element i of the result is true
+// if no other history in the list continues list[i]. Duplicates get the same answer. An empty (unknown) history always gets
+// false.
 func Tips(list []Lineage) []bool {
-	// open holds, for each timeline, the lowest position from which no state in list descends.
+	// For each branch, find the lowest position that no history in the list has moved past. Histories that end before that
+	// position are outdated.
 	type key struct{ identity, timeline uint64 }
 	open := map[key]uint64{}
 	for _, l := range list {
 		identity, lines := l.parse()
 		for i, t := range lines {
 			first := uint64(t.position)
-			if i < len(lines)-1 { // a later timeline continues from this position
+			if i < len(lines)-1 { // another branch continues from here, so this position is outdated too
 				first++
 			}
 			open[key{identity, t.id}] = max(open[key{identity, t.id}], first)
@@ -139,17 +144,19 @@ func Tips(list []Lineage) []bool {
 	return tips
 }
 
-// Includes reports whether l has all writes of other.
+// Includes reports whether this data contains every write that the other data does, that is, whether it is the same version
+// or a later one.
 func (l Lineage) Includes(other Lineage) bool {
 	r := l.Compare(other)
 	return r == RelationSame || r == RelationNewer
 }
 
-// OneLine reports whether the two states are the same or one descends from the other.
+// OneLine reports whether the compared data histories have not diverged: they are equal, or one continues the other.
 func (r Relation) OneLine() bool { return r != RelationForked && r != RelationUnrelated }
 
-// Anew returns the Lineage for data that starts over. The result has a single timeline, with the given id. It keeps the
-// identity of l; if l is unknown, id also becomes the identity. A timeline id must never be used twice.
+// Anew returns the history for a copy that starts over with empty volumes. All earlier branches are replaced by a single new
+// one, whose id must never have been used before. The id of the data set is kept. If there is none yet, the branch's id
+// serves as that too.
 func (l Lineage) Anew(id uint64) Lineage {
 	identity, lines := l.parse()
 	if lines == nil {
@@ -158,27 +165,30 @@ func (l Lineage) Anew(id uint64) Lineage {
 	return lineageOf(identity, []lineageTimeline{{id: id}})
 }
 
-// Fork returns l with a new timeline id that branches off at the current state. An unknown Lineage stays unknown.
+// Fork returns the history with a new branch that starts from the current version of the data. An empty (unknown) history
+// stays empty.
 func (l Lineage) Fork(id uint64) Lineage {
 	identity, lines := l.parse()
 	if lines == nil {
 		return ""
 	}
 	if len(lines) == maxTimelines {
-		lines = slices.Delete(lines, 1, 2) // drop the second timeline; the first is kept because it identifies the origin
+		lines = slices.Delete(lines, 1, 2) // drop the second-oldest branch; the oldest must stay, as it names the backup series
 	}
 	return lineageOf(identity, append(lines, lineageTimeline{id: id}))
 }
 
-// Next returns the next state on the timeline of l. Only the host that began the timeline may use it.
+// Next returns the history advanced by one change on its current branch. Only the host that created the branch may advance
+// it.
 func (l Lineage) Next() Lineage {
 	return l.withPosition(func(p uint32) uint32 { return min(p, wholeTimeline-1) + 1 })
 }
 
-// Whole returns l with the highest possible position, so that it includes every state of its last timeline.
+// Whole returns the history extended to the very end of its current branch. The result is at least as new as every version
+// on that branch.
 func (l Lineage) Whole() Lineage { return l.withPosition(func(uint32) uint32 { return wholeTimeline }) }
 
-// Begun returns the state at which the timeline of l began.
+// Begun returns the history rewound to the start of its current branch.
 func (l Lineage) Begun() Lineage { return l.withPosition(func(uint32) uint32 { return 0 }) }
 
 func (l Lineage) withPosition(position func(uint32) uint32) Lineage {
@@ -189,11 +199,11 @@ func (l Lineage) withPosition(position func(uint32) uint32) Lineage {
 	return lineageOf(identity, lines)
 }
 
-// CopyLineage is a host's report of the lineage of the data in a copy's directory.
+// CopyLineage is a host's report of the version history of one copy's data.
 type CopyLineage struct {
 	Copy    CopyKey `json:"copy"`
-	Data    uint64  `json:"data"`    // ID of the data that the lineage describes
-	Lineage Lineage `json:"lineage"` // the lineage at the start of its current timeline; see Lineage.Begun
+	Data    uint64  `json:"data"`    // the copy's Data.ID at the time of the report
+	Lineage Lineage `json:"lineage"` // the data's history, without the changes made on its current branch
 }
 
 func (ed *dataLocationEditor) recordLineages(list []CopyLineage) {

@@ -2,8 +2,8 @@ package topology
 
 import "github.com/ganglion-mesh/ganglion/intent"
 
-// Load names a database dump to load into a running copy of an app with peers. The app's own software then replicates
-// the data like any other write.
+// Load identifies a database dump to import into a replicated app (peers = true). The dump is imported into one running
+// copy. The database's own replication then carries it to the others.
 type Load struct {
 	Target   string `json:"target"`
 	Snapshot string `json:"snapshot"`
@@ -19,20 +19,20 @@ type LoadOrder struct {
 
 // LoadResult is the outcome of the last load of a dump into an app.
 type LoadResult struct {
-	Number uint64 `json:"number,omitempty"` // the revision at which the load began
-	Why    string `json:"why,omitempty"`    // why the load failed; empty if it succeeded
+	Number uint64 `json:"number,omitempty"` // the state revision at which the import of the dump began
+	Why    string `json:"why,omitempty"`    // why the import of the dump failed; empty if it succeeded
 }
 
 // LoadStatus describes the last finished load of a dump into an app, and the load in progress.
 type LoadStatus struct {
 	LoadResult
-	RunsIn string `json:"runs_in,omitempty"` // the copy that loads a dump now
+	RunsIn string `json:"runs_in,omitempty"` // name of the copy in which a dump import is running; empty if there is none
 }
 
 // Loads reports whether the one-off loads a dump into a running copy.
 func (o OneOff) Loads() bool { return o.Load != Load{} }
 
-// RunningLoad returns the one-off that loads a dump into an app.
+// RunningLoad returns the task that is currently importing a database dump into the app, if there is one.
 func (s *State) RunningLoad(app string) (OneOff, bool) {
 	for _, o := range s.oneOffs {
 		if o.Loads() && o.App == app {

@@ -20,12 +20,13 @@ const (
 // HostPhase is how far a Maintenance has come on its current host.
 type HostPhase string
 
-// The phases, in order. An upgrade begins with HostOrdered.
+// The phases that each host goes through during a rolling reboot, in order. An agent upgrade skips the first two, because
+// copies keep running.
 const (
 	HostMoving    HostPhase = "moving"    // copies, addresses and leadership leave the host
-	HostStopping  HostPhase = "stopping"  // the host stops the copies that stay
+	HostStopping  HostPhase = "stopping"  // the host stops the copies that could not be moved elsewhere
 	HostOrdered   HostPhase = "ordered"   // the host has been ordered to reboot or upgrade
-	HostReturning HostPhase = "returning" // the step is done; the host must become healthy, and copies move back
+	HostReturning HostPhase = "returning" // rebooted or upgraded; the host must now become healthy, and copies move back
 	HostFinished  HostPhase = "finished"
 )
 
@@ -79,26 +80,26 @@ type BeginMaintenance struct {
 type HostProgress struct {
 	Host  string    `json:"host,omitempty"`
 	Phase HostPhase `json:"phase,omitempty"` // empty: the host has not been touched
-	// Boot is the host's boot id before the reboot. An order is valid only during that boot, so it cannot reboot the
-	// host twice.
+	// Boot is the host's boot id from before the reboot. The host reboots only while it still has this id, so it cannot
+	// reboot twice.
 	Boot string `json:"boot,omitempty"`
 	// Ready counts the copies that were ready on the host at the beginning, by app.
 	Ready map[string]int `json:"ready,omitempty"`
-	// Stop lists the apps whose copies the host keeps stopped until it boots.
+	// Stop lists the apps whose copies must stay stopped on this host until the reboot is over.
 	Stop []string `json:"stop,omitempty"`
-	// Selected lists, as APP.PORT, the ports that had a selected copy (such as a database primary) when this host's
-	// maintenance began. It covers only the apps in Ready.
+	// Selected lists the ports, as APP.PORT, that had a primary when this host's turn began. A primary is a copy that a
+	// health check selects to get the port's traffic. Only apps that had a ready copy on this host are included.
 	Selected []string `json:"selected,omitempty"`
 }
 
-// Maintenance reboots or upgrades hosts, one at a time. The state keeps the last one. Its Hosts are
-// in the order of the request; the planner chooses the next among those that are not Done.
+// Maintenance is a rolling reboot or agent upgrade, which handles one host at a time. Only the most recent one is stored.
+// The hosts are listed as the user gave them, but the planner decides which unfinished host goes next.
 type Maintenance struct {
 	BeginMaintenance
 	HostProgress
 	ID      uint64             `json:"id"`    // log index at which the maintenance began; 0 if there has been none
-	Era     uint64             `json:"era"`   // the mesh's era when the maintenance began
-	Since   uint64             `json:"since"` // index of its last change
+	Era     uint64             `json:"era"`   // the mesh's restore counter at the start; a later restore cancels the maintenance
+	Since   uint64             `json:"since"` // log index at which this record last changed
 	By      string             `json:"by,omitempty"`
 	Done    []string           `json:"done,omitempty"`    // finished hosts, in the order in which they finished
 	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // how the maintenance ended; empty while it is under way
@@ -125,7 +126,8 @@ type MaintenanceOrder struct {
 	Packages []AgentPackage  `json:"packages,omitempty"`
 }
 
-// MaintenanceReport is a host's report on whether it can be rebooted or upgraded, and on its current order.
+// MaintenanceReport tells the leader whether a host can be rebooted or upgraded, and whether a requested reboot or upgrade
+// has failed.
 type MaintenanceReport struct {
 	Version string `json:"version,omitempty"` // version of the host's agent
 	// Boot is an id that changes with each reboot, even if the host is a container. If it is empty, the kernel's boot
@@ -138,15 +140,15 @@ type MaintenanceReport struct {
 	// the step.
 	NoReboot  string `json:"no_reboot,omitempty"`
 	NoUpgrade string `json:"no_upgrade,omitempty"`
-	// Failed is the id of an order that the host could not carry out, and Why the reason.
+	// Failed is the id of a reboot or upgrade that the host could not carry out. The Why field holds the error.
 	Failed uint64 `json:"failed,omitempty"`
 	Why    string `json:"why,omitempty"`
-	// Behind is set while the host has a maintenance order, and its Raft server has not yet received the log up to that
-	// order.
+	// Behind is true if the host is under maintenance and its Raft log has not caught up yet. The log must reach the entry
+	// that gave the host its current maintenance instructions.
 	Behind bool `json:"behind,omitempty"`
 }
 
-// MaintenanceFact records a change of a Maintenance on a host.
+// MaintenanceFact is the event that a host's reboot or upgrade has entered a new phase or has ended.
 type MaintenanceFact struct {
 	Step    MaintenanceStep    `json:"step"`
 	Host    string             `json:"host"`
@@ -155,8 +157,8 @@ type MaintenanceFact struct {
 	Why     string             `json:"why,omitempty"`
 }
 
-// Maintenance returns the last maintenance. A new era cancels one that is under way: the state of a
-// recovered mesh may not know which hosts are done.
+// Maintenance returns the most recent rolling reboot or upgrade. An unfinished one is reported as cancelled if the mesh has
+// been restored or recovered since it began. The restored state may not know which hosts are done.
 func (s *State) Maintenance() Maintenance {
 	m := s.maintenance
 	if m.Active() && m.Era != s.era {
@@ -189,8 +191,8 @@ func (m Maintenance) orderFor(host string) *MaintenanceOrder {
 	return &MaintenanceOrder{ID: m.ID, Step: m.Step, Phase: m.Phase, Boot: m.Boot, Stop: m.Stop, Version: m.Version, Packages: m.Packages}
 }
 
-// Stops reports whether the order makes the host keep an app's copies stopped. boot is the host's current boot id, because a
-// reboot lifts the stop. o may be nil.
+// Stops reports whether an app's copies must stay stopped because their host is about to reboot. Once the host has a new
+// boot id, they may run again. The receiver may be nil.
 func (o *MaintenanceOrder) Stops(app, boot string) bool {
 	return o != nil && o.Boot == boot && slices.Contains(o.Stop, app)
 }

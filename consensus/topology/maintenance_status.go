@@ -27,7 +27,7 @@ type MaintenanceStatus struct {
 	By      string             `json:"by,omitempty"`
 	Done    []string           `json:"done"`
 	Pending []string           `json:"pending"`        // hosts that are not done yet, including the current one
-	Host    string             `json:"host,omitempty"` // the current or next host, or the host at which it ended early
+	Host    string             `json:"host,omitempty"` // the current or next host, or the one at which the maintenance failed or was cancelled
 	Phase   HostPhase          `json:"phase,omitempty"`
 	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // how the maintenance ended; empty while it is under way
 	Why     string             `json:"why,omitempty"`     // reason for the outcome, or what the maintenance is waiting for

@@ -15,13 +15,13 @@ type Holder struct {
 	ID   uint64 `json:"id"` // log index at which the host was chosen; identifies the mirror on that host
 }
 
-// MaxHolders limits the mirror holders of a copy, including those that are being replaced.
+// MaxHolders limits how many hosts may keep a mirror of one copy's data, including hosts that are being replaced.
 const MaxHolders = 2*intent.MaxMirrors + 1
 
 // SetHolders sets which hosts keep a mirror of a copy's data. A listed host that already has a mirror keeps it.
 type SetHolders struct {
 	Copy  CopyKey  `json:"copy"`
-	Data  uint64   `json:"data"` // ID of the data for which the hosts were chosen
+	Data  uint64   `json:"data"` // the copy's expected Data.ID; the command is rejected if the data has moved since
 	Hosts []string `json:"hosts,omitempty"`
 }
 
@@ -39,11 +39,13 @@ type MirrorOrder struct {
 	Data    Data          `json:"data"`
 	Holder  Holder        `json:"holder"`
 	Mirror  intent.Mirror `json:"mirror"`
-	Volumes []string      `json:"volumes"`           // directories of the copy's volumes, from intent.App.VolumeDirs
-	LossAt  int64         `json:"loss_at,omitempty"` // when the copy's last loss of writes was recorded; used where a lineage is unknown
-	Place   DataPlace     `json:"place,omitzero"`
-	// Borrows is set if the copy also mounts volumes from another copy's directory, so that its own directory may be
-	// empty.
+	Volumes []string      `json:"volumes"` // directories of the copy's volumes, from intent.App.VolumeDirs
+	// LossAt is when the copy last lost data. It helps to judge a mirror from an older release, which recorded no data
+	// history.
+	LossAt int64     `json:"loss_at,omitempty"`
+	Place  DataPlace `json:"place,omitzero"`
+	// Borrows is true if the copy mounts volumes that another copy owns. In that case it is normal for its own directory to
+	// be empty.
 	Borrows bool `json:"borrows,omitempty"`
 
 	// Backup is set if the mirror's host also makes the backups. Requested is the log index of the latest request for a
@@ -72,7 +74,9 @@ type MirrorObs struct {
 
 	Lineage Lineage `json:"lineage,omitempty"`
 	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are now empty on the copy's host; the mirror keeps their last files
-	Served  int64   `json:"served,omitempty"`  // start (CopyRest.Since) of the last idle period whose final sync round has ended
+	// Served confirms the extra mirror update that is made when a copy stops writing. Once that update has ended, it holds
+	// the time at which the copy went idle (CopyRest.Since).
+	Served int64 `json:"served,omitempty"`
 	// LongPauseMS is how long the last sync round had to pause the copy. It is set only while pauses exceed half of
 	// max_pause.
 	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
@@ -91,20 +95,21 @@ type CopyRest struct {
 type BackupObs struct {
 	Snapshot string `json:"snapshot,omitempty"` // restic's id of the last backup
 	Taken    int64  `json:"taken,omitempty"`    // time of the data in the last backup, in Unix milliseconds
-	Served   uint64 `json:"served,omitempty"`   // log index of the last backup request whose attempt has ended
+	Served   uint64 `json:"served,omitempty"`   // the latest on-demand backup that has finished or failed, as its request's log index
 	Running  bool   `json:"running,omitempty"`
 	Done     int64  `json:"done,omitempty"` // bytes processed so far by the running backup
 	Total    int64  `json:"total,omitempty"`
 	Why      string `json:"why,omitempty"`     // why the last attempt failed
 	Failing  int64  `json:"failing,omitempty"` // when backups began to fail, in Unix milliseconds
-	// Database names a file that looks like a database file, if the last backup read files that were in use.
+	// Database warns that the last backup may be inconsistent. It is the name of a file that looks like a database, and that
+	// was copied while the app was running.
 	Database string `json:"database,omitempty"`
 	// Vanished describes the files that were removed or renamed during the last backup, and are missing from it.
 	Vanished string `json:"vanished,omitempty"`
 }
 
-// mirrorOrders returns an order for each mirror of each copy of the app. A backup that runs on the copy's own host also gets
-// an order, with an empty Holder.
+// mirrorOrders lists the mirroring work that the app needs, with one entry for each mirror of each copy. A backup that is
+// made directly on the copy's host also gets an entry, which names no mirror host.
 func (a App) mirrorOrders() (list []MirrorOrder) {
 	mirror, mirrored := a.Spec.Mirror()
 	backup, saved := a.Spec.Backup()
@@ -129,7 +134,8 @@ func (a App) mirrorOrders() (list []MirrorOrder) {
 	return list
 }
 
-// mirrorIndex indexes the mirror and backup orders by host. It is derived from the apps and is not stored.
+// mirrorIndex looks up, by host name, the mirrors and backups that a host takes part in. It is derived from the apps and is
+// not stored.
 type mirrorIndex struct {
 	tree radix.Tree[*MirrorOrder]
 }
@@ -161,21 +167,22 @@ func (x mirrorIndex) ordersOf(host string) (list []MirrorOrder) {
 	return list
 }
 
-// BacksUp reports whether backups are made of the copy that h belongs to. Shared volumes, and the single dump of an app with
-// peers, are backed up only as copy 0.
+// BacksUp reports whether the given copy gets backups of its own. Data that all copies have in common is backed up only
+// once, under copy 0. That applies to shared volumes, and to the dump of a replicated database.
 func (a App) BacksUp(h Home) bool {
 	_, saved := a.Spec.Backup()
 	return saved && a.HasFiles(h) && (h.N == 0 || a.Spec.DumpPort() == "")
 }
 
-// HasFiles reports whether a copy has a volume in its own directory.
+// HasFiles reports whether the given copy stores any volume itself. Shared volumes are stored by copy 0, so the other copies
+// have files only if the app also has an unshared volume.
 func (a App) HasFiles(h Home) bool {
 	return h.N == 0 || slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared })
 }
 
-// mirrorOrders returns the host's mirror orders, and fills in the fields that were added after feature level 7. mirrorIndex
-// omits those fields, because its entries decide which hosts are marked as changed, and voters of all releases must agree on
-// that.
+// mirrorOrders lists the mirrors that the host must send or keep. Fields newer than feature level 7 are filled in here, and
+// must stay out of mirrorIndex. A change in that index bumps the version of a host's assignments, so old and new voters
+// would compute different states.
 func (h hostAssignmentBuilder) mirrorOrders() []MirrorOrder {
 	list := slices.DeleteFunc(h.state.mirrors.ordersOf(h.host), func(o MirrorOrder) bool { return o.Holder == Holder{} })
 	if len(list) == 0 {
@@ -196,8 +203,8 @@ func (h hostAssignmentBuilder) mirrorOrders() []MirrorOrder {
 	return list
 }
 
-// updateMirrorIndex updates the mirror index after a change of an app. If the app's orders differ, it marks the
-// assignments of their hosts as changed.
+// updateMirrorIndex reindexes an app's mirrors and backups if the transaction has changed them. All hosts involved, before
+// or after the change, then get new assignments.
 func (t *txn) updateMirrorIndex(before *State, name string) {
 	was, _ := before.App(name)
 	is, _ := t.state.App(name)

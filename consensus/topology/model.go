@@ -54,7 +54,7 @@ type App struct {
 	Version  string     `json:"version"` // the version name of Spec
 	Set      string     `json:"set,omitempty"`
 	Created  uint64     `json:"created"`  // log index of the first declaration; a restore takes it from the snapshot
-	Modified uint64     `json:"modified"` // index of a user's last change of Spec, Set or Stopped, or of a retry
+	Modified uint64     `json:"modified"` // log index at which a user last changed, stopped, started or retried the app
 
 	// Versions holds every version that a placement still names, the current
 	// one, the stable one, and those in History.
@@ -96,8 +96,8 @@ type App struct {
 	// Loaded is the outcome of the last restore of a dump into the running app.
 	Loaded LoadResult `json:"loaded,omitzero"`
 
-	// Told refers to the latest fact about the whole app, which is the cause of later changes
-	// to its copies. It is used only in events.
+	// Told points to the app's latest apply or rollout event. Later events about its copies cite that event as their cause.
+	// Scheduling does not use it.
 	Told Ref `json:"told,omitzero"`
 }
 
@@ -116,7 +116,7 @@ type Placement struct {
 	// Surge marks a copy beyond the count, which exists while a rollout needs it. Assignments
 	// omit the mark.
 	Surge bool `json:"surge,omitempty"`
-	// Relief marks a surge copy as the replacement of another copy.
+	// Relief is set on a temporary extra copy that was started to replace another one. It says which copy that is.
 	Relief *Relief `json:"relief,omitempty"`
 	// Tried lists the hosts on which this version of the copy kept failing, so that the copy was or will be moved.
 	Tried []string `json:"tried,omitempty"`
@@ -160,24 +160,25 @@ type Host struct {
 	// a Raft server while secrets existed, and so could read all of them.
 	Secrets      []SecretRef `json:"secrets,omitempty"`
 	HadSecretKey bool        `json:"had_secret_key,omitempty"`
-	// HadPairs is set once the host's ingress has received the private key of an issued certificate. Secrets does not
-	// list those keys.
+	// HadPairs is true if the host's ingress has ever received the private key of an automatically issued certificate. Those
+	// keys are not tracked one by one in the Secrets field.
 	HadPairs bool `json:"had_pairs,omitempty"`
 	// Block is the number of the host's /24 subnet within copy_range, counted from 1, or 0 if it has none. LinkKey is the
 	// host's public WireGuard key.
 	Block   int    `json:"block,omitempty"`
 	LinkKey string `json:"link_key,omitempty"`
-	// Told refers to the latest fact about the host. It is used only in events.
+	// Told points to the latest event about the host, such as the start of a drain. Later events cite it as their cause.
+	// Scheduling does not use it.
 	Told Ref `json:"told,omitzero"`
-	// Labels holds the labels that the host last reported while a live program was reading labels, or nil if they are
-	// unknown. They are used only to show a lost host to live programs.
+	// Labels is a saved record of the host's labels, or nil. It lets live programs (users' controllers) see the labels of a
+	// host that is down. It is updated only while some such program reads labels.
 	Labels map[string]string `json:"labels,omitzero"`
-	// Settings holds the settings from host blocks that were last sent to the host, or nil.
+	// Settings is the centrally declared agent configuration that this host was last sent, or nil.
 	Settings *HostSettings `json:"settings,omitempty"`
 }
 
-// Trust holds the mesh's secrets. CAKey and GossipKey leave the voters in the clear only in a
-// file that an operator or a voter's local root requests.
+// Trust holds the mesh's CA and its encryption keys. The CA key and the gossip key are exported unencrypted in one case
+// only: into a file, at the request of an operator or of root on a voter.
 type Trust struct {
 	CACert    []byte `json:"ca_cert"`
 	CAKey     []byte `json:"ca_key"`

@@ -10,11 +10,11 @@ import (
 // MaxHistory is the number of versions of an app that are kept for rollbacks.
 const MaxHistory = 10
 
-// Rollout is an app's current or last change: a new version or a restart. A new leader needs
-// nothing else to continue it, because hosts report how long copies have been ready.
+// Rollout is the progress of an app's current or last update or restart. A new leader can resume from this record. No timers
+// are lost with the old leader, because hosts report how long each copy has been ready.
 type Rollout struct {
 	Version string  `json:"version,omitempty"` // the target version, which always equals App.Version
-	From    string  `json:"from,omitempty"`    // the version that was stable when it began
+	From    string  `json:"from,omitempty"`    // the app's stable version at the start of the rollout
 	Started uint64  `json:"started,omitempty"` // index of the command that began it
 	Phase   Phase   `json:"phase,omitempty"`
 	Outcome Outcome `json:"outcome,omitempty"` // how the rollout ended; empty while it is under way
@@ -69,8 +69,8 @@ type Applied struct {
 	Back    bool    `json:"back,omitempty"`    // whether the entry comes from a rollback that a user requested
 	Outcome Outcome `json:"outcome,omitempty"` // how the rollout ended; empty while it is under way
 	Reason  string  `json:"reason,omitempty"`  // why it failed
-	// Pruned lists the services of the app's Compose project that were pruned while this entry was the last. A rollback
-	// cannot bring them back.
+	// Pruned lists the other services of the app's Compose project that were deleted while this version was the newest.
+	// Rolling back to this version does not bring them back.
 	Pruned []string `json:"pruned,omitempty"`
 }
 
@@ -80,8 +80,8 @@ const maxPruned = 16
 // Trial reports whether the rollout is under way and tests a new version, as opposed to rolling back a failed one.
 func (r Rollout) Trial() bool { return r.Outcome == "" && r.Phase != "" && r.Failed == "" }
 
-// OnTrial reports whether the app has a stable version, and its current version is a different one that is not proved
-// yet.
+// OnTrial reports whether the app has been changed to a new version that has not rolled out successfully yet. It is false
+// for a first deployment, which has no stable version to fall back to.
 func (a App) OnTrial() bool {
 	return a.Stable != "" && a.Stable != a.Version
 }
@@ -97,17 +97,18 @@ func (a App) BlueGreen() bool {
 	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && !a.KeepsData() && a.Surges()
 }
 
-// Surges reports whether the app may have surge copies. An app may not if a surge copy would lack
-// its data or the address of a peer, or if its copies would share a runtime directory.
+// Surges reports whether a new copy may start before the old one has stopped. Singletons, jobs and apps that ask for
+// stop-first updates never allow that. Nor do apps whose copies need exclusive use of something: their volumes, a per-copy
+// address, or a runtime directory.
 func (a App) Surges() bool {
 	return !a.Spec.Singleton && !a.IsJob() && a.Spec.Update.Order != intent.OrderStopFirst &&
 		(!a.KeepsData() || a.canShareVolumesWithSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports) && !a.Spec.HasPeers()
 }
 
-// canShareVolumesWithSurge reports whether a surge copy may use the shared volumes of copy 0. The app must opt in with
-// update.order, because a volume that is shared with a reader, such as a database's, may not tolerate a second writer. No
-// volume's source may change, because that would change the files under the old version, and a rollback would leave them
-// changed.
+// canShareVolumesWithSurge reports whether old and new copies may use the app's shared volumes at the same time during an
+// update. The app must opt in through update.order, because being shared does not make a volume safe for two writers. The
+// update must also leave each volume's source unchanged. Otherwise files would change under the old version, and a rollback
+// would not undo that.
 func (a App) canShareVolumesWithSurge() bool {
 	if a.Spec.Update.Order != intent.OrderStartFirst || a.Spec.PrivateVolume() != "" {
 		return false
@@ -118,8 +119,9 @@ func (a App) canShareVolumesWithSurge() bool {
 	})
 }
 
-// MayMigrate reports whether a copy runs an unproved version on data that the stable version wrote. Such a copy may be
-// migrating the data, so its first start must not be cut short. A reload, or a change of secrets alone, does not count.
+// MayMigrate reports whether a copy might run a data migration when it starts, and so must not be interrupted. That is
+// assumed when a new version starts on data that the stable version wrote. It returns false if the copy only reloads its
+// configuration, or if only secrets have changed.
 func (a App) MayMigrate(p Placement) bool {
 	if a.Stable == "" || p.Version == a.Stable || p.Reload.Since != 0 || a.IsJob() || !a.Spec.WritesData() {
 		return false

@@ -42,8 +42,8 @@ type NetworkSettings struct {
 // SetNetwork changes settings of the network, or the public keys of hosts.
 type SetNetwork struct {
 	Settings NetworkSettings `json:"settings,omitzero"`
-	// First is the kind of tunnel that the leader proposes as the initial choice. It has no effect if the mesh already has
-	// one.
+	// First is the tunnel type, WireGuard or VXLAN, that the leader picks as a default. It is ignored if a tunnel type has
+	// already been set.
 	First string    `json:"first,omitempty"`
 	Keys  []LinkKey `json:"keys,omitempty"`
 }
@@ -60,8 +60,8 @@ func (s *State) Network() NetworkSettings {
 	return s.network.withFallback(NetworkSettings{Range: DefaultCopyRange, Port: DefaultLinkPort, MTU: MaxLinkMTU})
 }
 
-// NetworkInUse reports whether any kept version of an app has a network of its own. Otherwise hosts do not set up the
-// network between copies.
+// NetworkInUse reports whether hosts must set up the overlay network between copies. They must if any app uses network =
+// "own", even in an old version that is stored only for rollback.
 func (s *State) NetworkInUse() bool {
 	if s.lastBlock == 0 {
 		return false
@@ -212,7 +212,7 @@ func (ed *networkEditor) assignAddressBlocks(before *State) *Rejected {
 		if taken[e.Block] {
 			continue
 		}
-		// Blocks are assigned round-robin, so a removed host's block is reused last.
+		// Hand out the /24 subnets round-robin, so that a removed host's subnet is reused last.
 		for e.Block = 0; e.Block == 0 && len(taken) < blocks; {
 			if s.lastBlock = s.lastBlock%blocks + 1; !taken[s.lastBlock] {
 				e.Block, taken[s.lastBlock] = s.lastBlock, true
@@ -233,7 +233,7 @@ func (ed *networkEditor) changedAppNeedsNetwork() bool {
 	return false
 }
 
-// checkNetwork verifies the settings, and that no two hosts share a block.
+// checkNetwork validates a snapshot's network settings, and checks that no two hosts have the same subnet.
 func (im image) checkNetwork(s *State) error {
 	if err := im.Network.Check(); err != nil || im.LastBlock < 0 {
 		return errors.New("the settings of the network are invalid")
@@ -261,14 +261,14 @@ func (ad *survivorStateMerger) adoptNetwork(survivors []Survivor) {
 	for _, h := range survivors {
 		switch n := h.Network; {
 		case n == nil || n.Settings.Check() != nil:
-		case ad.logState.lastBlock == 0: // the surviving log ends before any app had a network of its own
+		case ad.logState.lastBlock == 0: // the recovered Raft log predates the overlay network, so trust the host's settings
 			s.network = n.Settings.withFallback(s.network)
 		default:
 			s.network.Link = cmp.Or(s.network.Link, n.Settings.Link)
 		}
 	}
 
-	// Give each survivor the block that it reports, unless another host has that block.
+	// Let each surviving host keep the subnet that it reports, unless that subnet is assigned to another host.
 	settings, free := s.Network(), map[netip.Prefix]int{}
 	for number := 1; number <= settings.Blocks(); number++ {
 		free[settings.Block(number)] = number

@@ -10,13 +10,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// The limits of notify declarations.
+// Limits on alert webhooks, which users declare with notify blocks.
 const (
 	MaxNotifies = 8
-	MaxAlerts   = 64 // maximum number of alerts for one notify declaration
+	MaxAlerts   = 64 // maximum number of alerts tracked for one webhook
 )
 
-// Notify is a stored notify declaration, with the alerts that its webhook has received or has yet to receive.
+// Notify is an alert webhook as declared by a notify block, with the alerts that it has received or has yet to receive.
 type Notify struct {
 	Spec     intent.Notify `json:"spec"`
 	Set      string        `json:"set,omitempty"`
@@ -26,31 +26,32 @@ type Notify struct {
 	Failure  string        `json:"failure,omitempty"` // why the last message was not delivered
 }
 
-// Alert tracks a trouble from the decision to report it until its end has been delivered to the webhook. Times are Unix
-// seconds by the sender's clock, for display.
+// Alert tracks the notifications about one problem. It is created when the problem is due to be reported, and deleted once
+// the webhook has been told that it is resolved. Times are Unix seconds by the sender's clock, for display.
 type Alert struct {
-	Key     string `json:"key"` // identifies the trouble even if its text changes
+	Key     string `json:"key"` // identifies the problem even if its text changes
 	Text    string `json:"text"`
 	Why     string `json:"why,omitempty"`
 	Advice  string `json:"advice,omitempty"`
 	Command string `json:"command,omitempty"`
 	Since   int64  `json:"since"`
-	Until   int64  `json:"until,omitempty"` // 0 while the trouble lasts
-	Sent    bool   `json:"sent,omitempty"`  // the start of the trouble has been delivered
+	Until   int64  `json:"until,omitempty"` // when the problem was resolved; 0 while it lasts
+	Sent    bool   `json:"sent,omitempty"`  // whether the webhook has received the first ("firing") notification
 
-	Warning bool   `json:"warning,omitempty"` // whether the trouble is only a warning, rather than critical
-	Cause   string `json:"cause,omitempty"`   // text of another trouble that is the cause of this one
+	Warning bool   `json:"warning,omitempty"` // whether the problem is only a warning, rather than critical
+	Cause   string `json:"cause,omitempty"`   // text of another problem that causes this one
 }
 
 // Due reports whether the start or the end of the alert has yet to be delivered to the webhook.
 func (a Alert) Due() bool { return !a.Sent || a.Until != 0 }
 
-// DeleteNotify removes a notify declaration. Its webhook gets no further message.
+// DeleteNotify is the command that removes an alert webhook. The webhook gets no further messages.
 type DeleteNotify struct {
 	Name string `json:"name"`
 }
 
-// RecordAlerts replaces the alerts of a notify declaration. It is rejected unless Expect equals the stored Notify.Recorded.
+// RecordAlerts is the command that replaces the alerts tracked for one webhook. It is rejected unless its Expect field
+// equals the stored Notify.Recorded.
 type RecordAlerts struct {
 	Name    string  `json:"name"`
 	Expect  uint64  `json:"expect"`
@@ -58,7 +59,7 @@ type RecordAlerts struct {
 	Failure string  `json:"failure,omitempty"`
 }
 
-// NotifyKey returns the key that identifies a notify declaration in the map PutIntents.Expect.
+// NotifyKey returns the key of an alert webhook's declaration, for the optimistic locking in PutIntents.Expect.
 func NotifyKey(name string) string { return KeyOf(intent.ChangeNotify, name) }
 
 // notifyDeclarations holds the notify declarations, sorted by name. States share the slice, so it is replaced and never
@@ -84,10 +85,10 @@ func (set notifyDeclarations) check() error {
 	return nil
 }
 
-// NotifiesOf returns all notify declarations, by name. The caller must not change them.
+// NotifiesOf returns all declared alert webhooks, sorted by name. The caller must not change them.
 func NotifiesOf(s *State) []Notify { return s.notifies }
 
-// NotifyOf returns a notify declaration by its name.
+// NotifyOf returns the alert webhook with the given name.
 func NotifyOf(s *State, name string) (Notify, bool) {
 	if i, ok := s.notifies.find(name); ok {
 		return s.notifies[i], true
@@ -95,7 +96,7 @@ func NotifyOf(s *State, name string) (Notify, bool) {
 	return Notify{}, false
 }
 
-// NotifiesUsing returns the names of the notify declarations whose address or headers are in a secret.
+// NotifiesUsing returns the names of the alert webhooks that read their URL or headers from the given secret.
 func NotifiesUsing(s *State, secret string) (names []string) {
 	for _, n := range s.notifies {
 		if n.Spec.URLSecret == secret || n.Spec.HeadersSecret == secret {
@@ -142,7 +143,7 @@ func Unguarded(s *State, changes []intent.Change) (warnings []string) {
 	return warnings
 }
 
-// UnknownNotify rejects a request that names no notify declaration of the mesh.
+// UnknownNotify returns the "not found" error for an alert webhook.
 func UnknownNotify(verb, name string) *Rejected {
 	return reject(RejectUnknown, "%s notify %q: there is no such declaration (ganglion show)", verb, Clip(name))
 }
@@ -161,8 +162,8 @@ type notifyEditor struct {
 	tx    *txn
 }
 
-// store stores the notify declarations of a PutIntents command. With c.Prune it also deletes those of c.Set that the command
-// does not name.
+// store saves the alert webhooks of an apply. With pruning, it also deletes those that the same project declared earlier and
+// now omits.
 func (ed notifyEditor) store(c PutIntents) *Rejected {
 	var list []Notify
 	for _, spec := range c.Intents.Notifies {

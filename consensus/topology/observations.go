@@ -14,39 +14,40 @@ type Observations struct {
 	// Settled is true once every live host has reported to this leader, or the time allowed for that has passed. Until
 	// then, the planner places no copies.
 	Settled bool
-	// GateShut is set if the last decision found the failure gate shut. The gate stops failover as soon as many hosts fail,
-	// and reopens after two calm minutes. CalmFor is how long Decision.Calm has been true without a break. Followers track
-	// both values with Gate, and continue from them when they become leader.
+	// GateShut is true while automatic failover is suspended because too many hosts look unhealthy at once. This circuit
+	// breaker is called the failure gate. CalmFor is how long the number of unhealthy hosts has been acceptable; failover
+	// resumes after two minutes of that. Followers track both values too, so that they survive a change of leader.
 	GateShut bool
 	CalmFor  time.Duration
 	// Leases holds the observation of each lease, by app. A missing lease counts as just
 	// renewed.
 	Leases map[string]LeaseObs
 	Timers Timers // timers for newly granted leases; zero means the defaults
-	// Waited holds, for each index in State.Waits, a lower bound on how long that rollout has waited. A missing entry
-	// counts as 0.
+	// Waited says how long, at least, each blocked rollout has waited for free capacity. The key is the log index at which
+	// the wait began. A missing entry counts as 0.
 	Waited map[uint64]time.Duration
-	// Moved holds, for each index in State.Rebalanced, a lower bound on the time since that move. A missing entry
-	// counts as 0.
+	// Moved says how long ago, at least, each recent rebalancing move began. The key is the move's log index. A missing
+	// entry counts as 0.
 	Moved map[uint64]time.Duration
-	// Repaid lists the ids of the loans whose budget tokens are free again.
+	// Repaid holds the ids of the grants that are too old to count against the rate limit on automatic actions.
 	Repaid []uint64
 	// Freeze lists the frozen apps.
 	Freeze Freeze
 	// Leader is the host that leads; empty: not known.
 	Leader string
-	// Staged holds, for each index in State.StageSteps, a lower bound on the time since that step. A missing entry
-	// counts as 0.
+	// Staged says how long ago, at least, each step in the staged rollout of a reflex rule took place. The key is the step's
+	// log index. A missing entry counts as 0.
 	Staged map[uint64]time.Duration
-	// Spent holds, for each index in State.SpentChanges, a lower bound on the time since that change by a live program.
-	// A missing entry counts as 0.
+	// Spent says how long ago, at least, live programs (users' controllers) made each of their recent changes. It serves to
+	// rate-limit them. The key is the change's log index. A missing entry counts as 0.
 	Spent map[uint64]time.Duration `json:"-"`
-	// Maintained is a lower bound on the time since State.Maintenance last changed, or since the last freeze.
+	// Maintained is how long, at least, the rolling reboot or upgrade has gone without progress. The count restarts after an
+	// operator's freeze of automatic actions.
 	Maintained time.Duration `json:"-"`
 	// Voters holds, by host, whether each voter answers the leader.
 	Voters map[string]bool `json:"-"`
-	// Taken holds the copies that a reflex has been permitted to stop. TakenUnknown is set while a permit from the
-	// previous leader may still be in use.
+	// Taken holds the copies that may go down at any moment, because the leader has allowed a self-healing rule to stop
+	// them. TakenUnknown is true shortly after an election, while the previous leader's permissions may still be in use.
 	Taken        map[CopyKey]bool `json:"-"`
 	TakenUnknown bool             `json:"-"`
 }
@@ -54,28 +55,29 @@ type Observations struct {
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and its ReportAge counts from
 // the start of the leader's term. Ages use the leader's monotonic clock.
 type HostObs struct {
-	Alive     bool          // whether gossip lists the host as alive
-	Suspect   bool          // gossip suspects a failure
-	Hung      bool          // gossip has lost the host, but its kernel still answers: only the agent hangs
-	Asking    bool          // whether the probe that detects a hung agent is still running
-	Left      bool          // the host left gossip deliberately
-	DownFor   time.Duration // how long gossip has listed it as failed or left, also before this leader's term
-	Reported  bool          // whether it has reported to this leader at all
-	ReportAge time.Duration // time since the last report or the term's start, scaled to a 2 s heartbeat interval
+	Alive    bool          // whether gossip lists the host as alive
+	Suspect  bool          // gossip suspects a failure
+	Hung     bool          // gossip has lost the host, but its kernel still answers: only the agent hangs
+	Asking   bool          // whether the probe that detects a hung agent is still running
+	Left     bool          // the host left gossip deliberately
+	DownFor  time.Duration // how long gossip has listed it as failed or left, also before this leader's term
+	Reported bool          // whether it has reported to this leader at all
+	// ReportAge is the time since the host's last report, or since this leader took over. It is normalised so that each
+	// missed heartbeat counts as 2 s, whatever the real interval.
+	ReportAge time.Duration
 	Labels    map[string]string
 	CPU       float64 // cores
 	Memory    int64   // bytes
 	PortMin   int
 	PortMax   int
-	Ports     []int  // ports that cannot be assigned, because something other than their copy uses them
+	Ports     []int  // ports that cannot be assigned, because an unrelated process is using them
 	CanUser   bool   // whether it can run copies as another user (root)
 	Boot      string // the kernel's boot id
 	// Joining is set if the host has just been enrolled, and has yet to appear in gossip or to report. It counts as
 	// Alive meanwhile.
 	Joining bool `json:"-"`
-	// Disk is the reason why the host's disk rejects writes, or "". Such a host gets no new
-	// copies. Snapshot files omit the field, because the first release could not read them
-	// otherwise.
+	// Disk says why the host's disk rejects writes, or is empty if it works. A host with such a disk gets no new copies. The
+	// field is left out of snapshot files, so that the oldest ganglion release can still read them.
 	Disk string `json:"-"`
 	// Cordon is the cause for which the host has taken itself out of service.
 	Cordon Cordon `json:"-"`
@@ -86,11 +88,11 @@ type HostObs struct {
 	Undeclared []string `json:"-"`
 	// Misses lists the hosts that this host cannot connect to.
 	Misses []MissedHost `json:"-"`
-	// LevelsBehind is how many mesh levels the host's agent is behind this release. It is 0 if the agent has the same
-	// level, a later one, or an unknown one. See UnknownFeature.
+	// LevelsBehind says how much older the host's agent is than this binary, counted in feature levels. It is 0 if the agent
+	// is as new, newer, or of unknown age.
 	LevelsBehind uint `json:"-"`
-	// NoServices is set if the host's agent is of an earlier release or has services = "off". Such an agent cannot
-	// resolve references to other apps, and does not wait for the apps listed in after.
+	// NoServices is true if the host has no service discovery, because its agent is too old or has services = "off". Such a
+	// host cannot resolve the addresses of other apps, or delay an app until its dependencies are up.
 	NoServices bool `json:"-"`
 	// NoImages is set if the host cannot run container images. ImageArch is the architecture of the images that it
 	// runs, or empty if that is unknown, as in a snapshot file.
@@ -100,8 +102,8 @@ type HostObs struct {
 	NoNetwork NoNetwork `json:"-"`
 	// Paths describes the host paths that copies may mount. It is nil if they are unknown, as in a snapshot file.
 	Paths *HostPathsObs `json:"-"`
-	// Settings is nil if the host's agent does not support host blocks. OwnLabels is Labels without the labels from
-	// host blocks.
+	// Settings says which centrally declared configuration the agent has applied. It is nil if the agent is too old for
+	// that. OwnLabels holds only the labels that come from the host itself, without the centrally declared ones.
 	Settings  *SettingsReport   `json:"-"`
 	OwnLabels map[string]string `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
@@ -110,10 +112,11 @@ type HostObs struct {
 	Maintenance *MaintenanceReport `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
-	// Checkpoints holds the data checkpoints that the host has made, and that its assignments do not yet show as stored.
+	// Checkpoints holds new summaries of the copies' volumes, which the host wants the leader to commit. The host repeats
+	// each one until it learns that it was committed.
 	Checkpoints []CopyCheckpoint `json:"-"`
-	// Lineages holds the history of each copy's data on the host. Rests lists the copies whose data is not being
-	// written.
+	// Lineages holds the version history of each copy's data on this host. The Rests field lists the idle copies, which have
+	// not written to their volumes for a while.
 	Lineages []CopyLineage `json:"-"`
 	Rests    []CopyRest    `json:"-"`
 	// Kept lists the unused data directories on the host, including those of copies that have no placement.
@@ -133,16 +136,16 @@ type HostObs struct {
 	// with each new leader.
 	WellFor time.Duration
 	Slice   uint64     // index of the assignments that the last report is based on
-	Stages  []StageObs // the host's reports on the reflexes that are being rolled out in stages
-	Wants   []string   // floating addresses that the host is willing to take over, as in Lease.App
+	Stages  []StageObs // how each self-healing rule that is being rolled out behaves on this host
+	Wants   []string   // floating IPs that the host is willing to take over, without prefix lengths
 	// OwnsAddress is set if the ingress's floating address is one of the host's own addresses.
 	OwnsAddress bool `json:"-"`
-	// Copies holds every copy that the host has, starting with its first report. A copy that is missing here has no
-	// process on the host.
+	// Copies holds the state of every copy on the host. Even a host's first report is complete, so a copy that is missing
+	// from it has no process there.
 	Copies map[CopyKey]CopyObs
 }
 
-// Reports reports whether the host's last report is recent enough to describe it now.
+// Reports returns true if the host's last status report is recent enough to rely on.
 func (o HostObs) Reports() bool { return o.Reported && o.ReportAge < MissedReport }
 
 // Runs returns the current state of a copy on the host. The second result is false if the host lacks the copy, or if the
@@ -157,7 +160,8 @@ func (o HostObs) Runs(key CopyKey) (CopyObs, bool) {
 // NoNetwork is a reason why a host cannot give a copy a network of its own.
 type NoNetwork string
 
-// The values of NoNetwork, as users read them. A host of an earlier release is recognised by LevelsBehind instead.
+// The reasons, worded for users. There is no value for an agent that is too old, because the general check of agent versions
+// covers that case.
 const (
 	NoNetworkServices NoNetwork = "its service addresses do not use the kernel; run ganglion services there"
 	NoNetworkIPv6     NoNetwork = "it advertises an IPv6 address"
@@ -171,13 +175,15 @@ type CopyObs struct {
 	State      CopyState
 	Ready      bool
 	ReadyFor   time.Duration
-	UnreadyFor time.Duration // time since the copy was last ready or began starting; if 0, Age is used, so a brief lapse may look like a failed start
+	// UnreadyFor is the time since the copy was last ready, or since it began starting. If it is 0, the planner falls back
+	// to the copy's age, which can make a brief outage look like a failed start.
+	UnreadyFor time.Duration
 	Age        time.Duration // time since the host began working on this generation
 	BestReady  time.Duration // the longest time that the copy has stayed ready, up to now; 0 if unknown
 	Failed     bool          // this generation cannot work: bad binary, restart limit reached, or unhealthy for too long
 	Why        string
-	// LapsedAfter is how long this generation had been ready before it exited or failed its
-	// checks. It is the longest such time, or 0 if the host remembers none.
+	// LapsedAfter is how long the copy stayed ready before it exited or failed its checks. If that has happened several
+	// times in this generation, it is the longest of those periods. It is 0 if the host knows of no such failure.
 	LapsedAfter time.Duration
 	LapsedWhy   string
 	Done        uint64 // the last generation that ran to completion; 0: none
@@ -187,9 +193,11 @@ type CopyObs struct {
 	SmokeWhy string     // why the smoke checks failed
 
 	Restarts int // number of restarts within this generation
-	// SlowStart is set while a copy that may be migrating data keeps running, although a check has failed too often.
+	// SlowStart is true if the copy fails its health checks but is left running. That is done on the first start of a new
+	// version, so as not to interrupt a schema migration.
 	SlowStart bool `json:"-"`
-	// Selected holds the ports for which a check has selected this copy. It is empty unless the copy is ready.
+	// Selected lists the role-based ports whose traffic this copy gets, for example because a health check found it to be
+	// the database primary. It is empty unless the copy is ready.
 	Selected Selection `json:"-"`
 
 	// The fields below are used only for status output.
@@ -243,14 +251,14 @@ func (o CopyObs) Completed(generation uint64) bool {
 	return o.Over() && o.Done != 0 && o.Done == generation && o.Generation == generation
 }
 
-// StageObs is a host's report on a staged reflex.
+// StageObs is a host's report on a new or changed self-healing rule (a reflex) during its gradual rollout.
 type StageObs struct {
 	Rule    string `json:"rule"`
 	Begun   uint64 `json:"begun"`
-	Has     bool   `json:"has,omitempty"`     // whether the host has anything that the reflex applies to
-	Trouble string `json:"trouble,omitempty"` // the problem with the reflex on this host
-	// Repairing is set from just before a local repair until a minute after it. The host reports this because the Raft
-	// log does not record local repairs.
+	Has     bool   `json:"has,omitempty"`     // whether the rule applies to anything on this host
+	Trouble string `json:"trouble,omitempty"` // what went wrong with the rule on this host, if anything
+	// Repairing is true while the rule runs a repair command that needs no approval from the leader, and for a minute
+	// afterwards. Such repairs are not in the Raft log, so the leader learns of them only here.
 	Repairing bool `json:"repairing,omitempty"`
 }
 

@@ -14,10 +14,10 @@ type OneOff struct {
 	App  string `json:"app"`
 	N    int    `json:"n,omitempty"`
 	Host string `json:"host"`
-	// Proof marks the one-off as a verification of the copy's last backup. It does not use the copy's data, and it ends
-	// any earlier verification of that copy.
+	// Proof is true if the task is a test restore of the copy's last backup. The test leaves the copy's own data alone.
+	// Starting a test cancels any earlier test for the same copy.
 	Proof bool `json:"proof,omitempty"`
-	// Load, if set, marks the one-off as the restore of a dump into the running copy.
+	// Load, if set, makes this a task that imports the given database dump into the running copy.
 	Load Load `json:"load,omitzero"`
 }
 
@@ -25,7 +25,8 @@ type OneOff struct {
 type EndOneOff struct {
 	ID   uint64 `json:"id"`
 	Host string `json:"host"`
-	// Result is the outcome of a backup verification or of a dump load. It is nil if that work was abandoned.
+	// Result is the outcome, if the task was a test restore or the import of a database dump. It is nil if the task was
+	// abandoned.
 	Result *ProofResult `json:"result,omitempty"`
 }
 
@@ -43,7 +44,7 @@ const (
 
 func (o OneOff) copyKey() CopyKey { return CopyKey{App: o.App, N: o.N} }
 
-// oneOffEditor begins and ends one-offs.
+// oneOffEditor starts and ends one-off tasks: users' ad hoc commands, test restores and dump imports.
 type oneOffEditor struct {
 	state *State
 	tx    *txn
@@ -127,8 +128,8 @@ func (s *State) oneOffsOn(host string) (list []Placement) {
 	return list
 }
 
-// placementFor returns a placement that represents a one-off, with the ports of its copy. If the copy is not placed,
-// its dynamic ports are 0.
+// placementFor builds a stand-in placement for a one-off task. The task runs in the environment of one of the app's copies,
+// and gets the same port numbers. If that copy is not placed, the dynamic ports are 0.
 func (s *State) placementFor(o OneOff) Placement {
 	app, _ := s.App(o.App)
 	placed, _ := s.Placement(o.copyKey())
@@ -167,7 +168,7 @@ func (s *State) addOneOffs(out *HostAssignments) {
 	}
 }
 
-// oneOffSecrets returns the secret values that the one-offs on a host need.
+// oneOffSecrets returns the secret values that a host needs for its ad hoc commands and test restores.
 func (s *State) oneOffSecrets(host string) (list []SecretRef) {
 	for _, p := range s.oneOffsOn(host) {
 		app, _ := s.App(p.App)

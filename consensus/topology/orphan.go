@@ -51,8 +51,8 @@ func (o *orphanedCopySet) add(orphan Orphan) {
 	o.tree = o.tree.Insert(orphanKey(orphan.Key(), orphan.Host), &orphan)
 }
 
-// dropForReturningCopy deletes the orphan of a copy that returns to the same host. A host runs only one
-// process per copy.
+// dropForReturningCopy stops tracking a copy's leftover process when the copy is placed on that same host again. No
+// duplicate can arise there, because a host runs at most one process for each copy.
 func (o *orphanedCopySet) dropForReturningCopy(p Placement) {
 	o.tree = o.tree.Delete(orphanKey(p.Key(), p.Host))
 }
@@ -63,7 +63,8 @@ func (o *orphanedCopySet) deleteConfirmedGone(c Sweep) {
 	}
 }
 
-// forget deletes the given orphan, unless a newer orphan of the same copy has replaced it.
+// forget deletes the record of a leftover process. It does nothing if the log index differs, which means that the copy has
+// since been placed on that host and removed again.
 func (o *orphanedCopySet) forget(orphan Orphan) {
 	if orphan.N < 0 || orphan.N >= intent.MaxCopies {
 		return
@@ -96,7 +97,7 @@ func (o *orphanedCopySet) trimToLimit() {
 	}
 }
 
-// hasOrphanElsewhere reports whether the copy has an orphan on a host other than p.Host.
+// hasOrphanElsewhere reports whether an old process of this copy may still be running on another host.
 func (o *orphanedCopySet) hasOrphanElsewhere(p Placement) bool {
 	for orphan := range entriesOfAppOrHost(o.tree, p.App) {
 		if orphan.N == p.N && orphan.Host != p.Host {

@@ -7,27 +7,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// outbox holds the facts that no leader is known to have published.
+// outbox is a queue of events in the replicated state. Events stay in it until a leader confirms that it has published them.
 type outbox struct {
-	batches radix.Tree[[]Fact] // the facts of each command, keyed by its log index
-	size    int                // number of facts in batches
+	batches radix.Tree[[]Fact] // events, grouped by the log index of the command that produced them
+	size    int                // total number of queued events
 	missed  droppedFacts
 }
 
-// droppedFacts counts the facts that a full outbox dropped, and holds the index of the last
-// one.
+// droppedFacts counts the events that were lost because the outbox was full, and holds the log index of the last one.
 type droppedFacts struct {
 	Facts uint64 `json:"facts"`
 	Index uint64 `json:"index"`
 }
 
-// Told is the command that acknowledges the publication of all facts up to Index, and removes them from the outbox.
+// Told is the command that confirms that all events up to a log index have been published. It removes them from the outbox.
 type Told struct {
 	Index uint64 `json:"index"`
 }
 
-// Outbox returns the facts in the outbox from an index on, in order. If facts were dropped,
-// the first entry has their number in Missed.
+// Outbox returns the events that wait to be published, in order, starting at the given log index. If the queue has
+// overflowed, the list begins with a placeholder that counts the lost events.
 func (s *State) Outbox(from uint64) []Fact {
 	var list []Fact
 	if s.outbox.missed.Facts > 0 && s.outbox.missed.Index >= from {
@@ -42,11 +41,11 @@ func (s *State) Outbox(from uint64) []Fact {
 // OutboxEmpty reports whether the outbox is empty.
 func (s *State) OutboxEmpty() bool { return s.outbox.size == 0 && s.outbox.missed.Facts == 0 }
 
-// OutboxFilling reports whether the outbox is so full that published facts should be acknowledged at
-// once.
+// OutboxFilling reports whether the event queue is over a quarter full or has overflowed. The leader should then remove the
+// events that it has published without delay.
 func (s *State) OutboxFilling() bool { return s.outbox.size > maxOutbox/4 || s.outbox.missed.Facts > 0 }
 
-// all returns the facts in order.
+// all returns the queued events, oldest first.
 func (o *outbox) all() (list []Fact) {
 	for batch := range radix.Values(o.batches) {
 		list = append(list, batch...)
@@ -54,7 +53,7 @@ func (o *outbox) all() (list []Fact) {
 	return list
 }
 
-// add appends a command's facts, and drops the oldest beyond maxOutbox.
+// add queues the events that one command produced. If the queue overflows, the oldest events are dropped.
 func (o *outbox) add(facts []Fact, index uint64) {
 	if len(facts) == 0 {
 		return
@@ -77,8 +76,8 @@ func (o *outbox) countDropped(facts int, index uint64) {
 	o.missed = droppedFacts{o.missed.Facts + uint64(facts), max(o.missed.Index, index)}
 }
 
-// acknowledge removes published facts. The revision is unchanged, because no decision depends
-// on the outbox.
+// acknowledge removes the events that have been published. The state's revision stays the same, because scheduling does not
+// depend on this queue.
 func (o *outbox) acknowledge(c Told) {
 	if o.missed.Index <= c.Index {
 		o.missed = droppedFacts{}
@@ -93,7 +92,7 @@ func (o *outbox) acknowledge(c Told) {
 	}
 }
 
-// load checks the facts of a snapshot and fills the outbox with them.
+// load validates the queued events read from a snapshot, and fills the outbox with them.
 func (o *outbox) load(list []Fact, missed droppedFacts, revision uint64) error {
 	last := Fact{Ref: Ref{Nth: -1}}
 	for i, f := range list {
@@ -112,7 +111,7 @@ func (o *outbox) load(list []Fact, missed droppedFacts, revision uint64) error {
 	return nil
 }
 
-// factsOfFirstCommand returns the leading facts that share one index.
+// factsOfFirstCommand returns the prefix of the list whose events all have the same log index, and so come from one command.
 func factsOfFirstCommand(list []Fact) []Fact {
 	n := 0
 	for n < len(list) && list[n].Index == list[0].Index {

@@ -14,13 +14,13 @@ type Package struct {
 	Artifact string `json:"artifact"`         // a sha256:… digest, or an https:// URL whose digest is in Digest
 	Digest   string `json:"digest,omitempty"` // expected digest of an artifact that is given as a URL
 	Program  string `json:"program"`          // first word of the command
-	// Next is set for the package of the app's current version. Hosts with copies of the app fetch it at once, so that
-	// it is there before any old copy stops.
+	// Next is true if the package belongs to the most recently applied version, which the copies may not run yet. Hosts
+	// prefetch it, so that it is there before any old copy stops.
 	Next bool `json:"next,omitempty"`
 	// Key is the key whose signature admitted the package. It is empty if no signature was
 	// required when the version was declared.
 	Key string `json:"key,omitempty"`
-	// Kind is empty for an archive or a plain file.
+	// Kind is PackageImage or PackageLayer for the parts of a container image. It is empty for an archive or a plain file.
 	Kind string `json:"kind,omitempty"`
 }
 
@@ -38,8 +38,8 @@ func (p Package) Run() intent.Run {
 	return intent.Run{Artifact: p.Artifact, Digest: p.Digest, Command: []string{p.Program}}
 }
 
-// Packages returns the artifacts and the sources of all versions of the app that are kept,
-// ordered by version.
+// Packages returns all packages that the app's stored versions need, ordered by version. That covers programs, images, and
+// the contents of files and volumes.
 func (a App) Packages() []Package {
 	var list []Package
 	for _, version := range sortedKeys(a.Versions) {
@@ -77,8 +77,8 @@ type EarlierPackage struct {
 	Previous bool `json:"previous,omitempty"`
 }
 
-// EarlierPackages lists the packages that only earlier versions of apps use, the oldest first. It omits the
-// StandingPackages, and the packages of every version that runs now or may run without a user's rollback.
+// EarlierPackages lists the packages that would be needed only if a user rolled an app back, oldest first. It leaves out
+// every package that is in use, that an automatic rollback could need, or that the mesh keeps for other purposes.
 func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 	running := map[string][]string{} // a copy keeps running its old version while the next package is fetched
 	for _, h := range obs.Hosts {
@@ -129,7 +129,8 @@ func packagesNeedingSignature(spec intent.App) []string {
 	return spec.Sources()
 }
 
-// runnableVersions returns the versions of an app that can run without a user's rollback.
+// runnableVersions returns the versions of an app that the mesh may start on its own: the current one, the stable one, and
+// any that a copy or an active job run still has.
 func runnableVersions(s *State, a App) []string {
 	live := []string{a.Version, a.Stable}
 	if a.Job.Active() {

@@ -11,19 +11,20 @@ import (
 // QuorumStatus describes how well a clustered app, one with peers and update.min_ready, would survive the loss of a host.
 type QuorumStatus struct {
 	MinReady int `json:"min_ready"`
-	// Crowded names a copy whose host runs so many of the app's copies that losing the host would break min_ready.
-	// CrowdedHost is that host.
+	// Crowded and CrowdedHost point out a single point of failure: a host with so many of the app's copies that losing it
+	// would break min_ready. They hold the names of one of those copies and of the host.
 	Crowded     string `json:"crowded,omitempty"`
 	CrowdedHost string `json:"crowded_host,omitempty"`
-	// Spare is a host that can take one more copy without its loss then breaking min_ready. It is set while a copy is down,
-	// or while Crowded is set.
+	// Spare suggests a host that can take one more copy without becoming a single point of failure. It is set only while a
+	// copy is down, or while some host has too many copies.
 	Spare string `json:"spare,omitempty"`
 }
 
 // HasQuorum reports whether the app has peers and at least update.min_ready ready copies.
 func (st AppStatus) HasQuorum() bool { return st.Quorum != nil && st.Ready >= st.Quorum.MinReady }
 
-// EmptyCause says why the volumes of a copy with peers began empty. The copy gets it as GANGLION_EMPTY.
+// EmptyCause tells a member of a clustered app, such as etcd, why its volumes are empty. The member can then choose between
+// bootstrapping and joining. It is passed in the environment variable GANGLION_EMPTY.
 type EmptyCause string
 
 // The values of EmptyCause.
@@ -33,7 +34,8 @@ const (
 	EmptyReplaced EmptyCause = "replaced" // the copy replaces one whose data is lost
 )
 
-// emptyVolumesCause returns why a copy starts with empty volumes, for Home.Began. old is the copy's former home, or zero.
+// emptyVolumesCause works out why a member of a clustered app starts with empty volumes. The second argument says where its
+// data was before, and is zero for a new copy. An empty result leaves the default in force.
 func (ed *dataLocationEditor) emptyVolumesCause(app App, old Home) EmptyCause {
 	isEarlier := func(h Home) bool { return h.Data.ID < ed.tx.index }
 	switch {
@@ -48,8 +50,9 @@ func (ed *dataLocationEditor) emptyVolumesCause(app App, old Home) EmptyCause {
 	return ""
 }
 
-// EmptyCause returns why the volumes of a copy with peers began empty. Below feature level RepairLevel the mesh records no
-// cause, so it is derived from Data.Origin. Otherwise a copy that has left its data behind could start a second cluster.
+// EmptyCause returns why a member of a clustered app started with empty volumes. Older meshes record no cause, so it is
+// inferred if missing. A member that has lost its data must never be told "first", because it would bootstrap a second
+// cluster.
 func (a Assignment) EmptyCause() EmptyCause {
 	switch {
 	case a.Began != "":
@@ -67,8 +70,8 @@ func (a App) DumpsAnotherApp(h Home) bool {
 	return b.Dump != nil && h.Checkpoint.Filled == "" && slices.ContainsFunc(a.Spec.References(), func(ref intent.Reference) bool { return ref.App != a.Spec.Name })
 }
 
-// DumpSeries returns the lineage under which the single dump of an app with peers is saved, or "" for any other app. It
-// identifies the whole cluster: it stays the same when copies are replaced, and differs for a new app or mesh.
+// DumpSeries returns the id under which the dumps of a clustered database (peers = true) are filed in the backup repository.
+// It is "" for other apps. The id stays the same when copies are replaced, but changes if the app or the mesh is recreated.
 func (s *State) DumpSeries(app App) Lineage {
 	if app.Spec.DumpPort() == "" {
 		return ""

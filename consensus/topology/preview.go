@@ -15,8 +15,8 @@ type WhatIf struct {
 	Put   *PutIntents
 	Lose  []string
 	Drain []string
-	// PutLast delays the declarations in Put until the simulated mesh has settled without the lost and drained hosts, as if
-	// they were applied in response to that loss.
+	// PutLast changes the order of the simulation. First the hosts are lost or drained and the mesh settles. Only then are
+	// the new declarations applied.
 	PutLast bool
 	// Voters lists the current Raft voters. If it is nil, the preview assumes that a quorum remains.
 	Voters []string
@@ -28,21 +28,23 @@ type Preview struct {
 	// Refused lists the apps in Put that the signing policy or image_root does not admit. One such
 	// app makes the whole apply fail. The rest of the preview assumes that all are admitted.
 	Refused []Refusal `json:"refused,omitempty"`
-	// Staged lists, by RuleKey, the reflexes that would be rolled out in stages, starting on one host.
+	// Staged names the self-healing rules that would be rolled out gradually, starting on one host. The names have the
+	// format of RuleKey.
 	Staged []string `json:"staged,omitempty"`
 	Rest
 	Held string `json:"held,omitempty"` // why the copies of lost hosts would not be moved; see IfRemoved
-	// IfRemoved is the result if an operator removed the hosts in Lose. It is set when the
-	// mesh would not move their copies by itself, as when the failure gate shuts.
+	// IfRemoved is a second prediction, which assumes that an operator removes the lost hosts from the mesh. It is set only
+	// if automatic failover would not happen, for example because too many hosts are lost at once.
 	IfRemoved *Rest `json:"if_removed,omitempty"`
-	// Singletons is how long each singleton may be down when its host is lost.
+	// Singletons lists the singleton apps, each with its worst-case downtime after losing its host.
 	Singletons []Failover `json:"singletons,omitempty"`
-	// RecoverOn maps each copy whose data is on a lost host to a host that could start it from its mirror. If no host could,
-	// the value is the host that keeps the mirror.
+	// RecoverOn says where copies whose data is on a lost host could be restarted from a mirror. It maps copy names to host
+	// names. If no host can run a copy, the entry just shows where its mirror is stored.
 	RecoverOn map[string]string `json:"recover_on,omitempty"`
 	// Data is the stored data of the removed apps, as far as hosts reported it.
 	Data []AppData `json:"data,omitempty"`
-	// Left lists large data that moving copies leave behind because their apps have no volume.
+	// Left warns of large amounts of data that would be left behind. An app without volumes does not take its files along
+	// when a copy moves.
 	Left []AppData `json:"left,omitempty"`
 	// Parted lists the volumes whose files apps would no longer see. The apply then needs the user's consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
@@ -59,7 +61,8 @@ type Preview struct {
 	Err      *Rejected `json:"-"` // set if the declarations, or a host to lose or drain, would be rejected
 }
 
-// ReadyLeft gives the lowest number of ready copies of an app during an update, not counting surge copies.
+// ReadyLeft says how many of an app's copies stay available at the worst moment of an update. Temporary extra copies are not
+// counted.
 type ReadyLeft struct {
 	App      string `json:"app"`
 	Left     int    `json:"left"`
@@ -103,9 +106,11 @@ type PartedVolume struct {
 	Volume    string `json:"volume"`
 	Path      string `json:"path,omitempty"`       // the path at which the files would disappear; empty for STATE_DIR
 	CoveredBy string `json:"covered_by,omitempty"` // another volume that would be mounted over Path
-	MovedTo   string `json:"moved_to,omitempty"`   // the path that shows the files after a rollback or restore
-	Copy      string `json:"copy,omitempty"`       // the copy that has the files, if it is not copy 0 and the app becomes a job
-	From      string `json:"from,omitempty"`       // the app or copy whose files would appear at Path instead
+	MovedTo   string `json:"moved_to,omitempty"`   // where the volume would be mounted instead, after a rollback or restore
+	// Copy names the copy whose volume would become unreachable, if that is not copy 0. For example, a job runs only as copy
+	// 0, so turning an app into a job cuts off the other copies' data.
+	Copy string `json:"copy,omitempty"`
+	From string `json:"from,omitempty"` // another app or copy whose volume the change would mount in place of this one
 }
 
 // Loss returns a sentence about the files that the app would no longer see.
@@ -125,7 +130,8 @@ func (p PartedVolume) Loss() string {
 	return fmt.Sprintf("app %s would no longer see its files in %s", p.App, p.Path)
 }
 
-// String returns the sentence of Loss. For a removed volume, it adds the declaration that would keep the volume.
+// String explains which files the app would stop seeing. If the cause is a removed volume, it also shows the declaration
+// that would keep it.
 func (p PartedVolume) String() string {
 	switch {
 	case p.CoveredBy != "" || p.MovedTo != "" || p.Copy != "" || p.From != "":
@@ -146,8 +152,8 @@ type AppData struct {
 	// is empty if the host's agent is of an earlier release, which deletes the data at once.
 	Kept  string    `json:"kept,omitempty"`
 	Until time.Time `json:"until,omitzero"`
-	// Volume is set if the app has volumes. Their data is always kept; Kept is empty only
-	// until the host has reported the data.
+	// Volume is true if the app has volumes. Volume data is never deleted right away. An empty Kept field then only means
+	// that the host has not reported the directory yet.
 	Volume bool `json:"volume,omitempty"`
 	// Scratch is set if the data consists of files that a container wrote outside of its volumes. It names the directory
 	// that has most of them.
@@ -161,13 +167,13 @@ type AppData struct {
 type Rest struct {
 	Moves    []Move     `json:"moves"`
 	Unplaced []Unplaced `json:"unplaced"`
-	Placed   []Placed   `json:"placed"` // copies that have no host now and get one
+	Placed   []Placed   `json:"placed"` // copies that would be newly assigned to a host
 	Ended    []Placed   `json:"ended"`  // copies that have a host now and would be removed
 	Down     []Down     `json:"down"`   // copies that stay placed on a host that cannot run them
 	// Stops lists the copies on draining hosts that no other host takes. They are down while
 	// the host is drained.
 	Stops    []Down     `json:"stops,omitempty"`
-	Capacity []Capacity `json:"capacity"` // every host of the roster, by name
+	Capacity []Capacity `json:"capacity"` // one entry for each host of the mesh, up or down, sorted by name
 	// Converged is false if the simulation had not finished after Steps decisions. The other
 	// fields then show its progress so far.
 	Converged bool `json:"converged"`
@@ -184,7 +190,7 @@ type Refusal struct {
 	Reason  string `json:"reason"`
 }
 
-// Placed is a copy with its host.
+// Placed is an entry of a preview: a copy that would start or end, and the host on which that would happen.
 type Placed struct {
 	Copy CopyKey `json:"copy"`
 	Host string  `json:"host"`
@@ -266,8 +272,9 @@ type Failover struct {
 	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
 }
 
-// WithoutPolicies returns a copy of the state that requires no signatures, lets images run as root, and does not stage
-// reflexes. None of these policies affects placement. The result is for previews, and is never stored.
+// WithoutPolicies returns a clone of the state for simulations, with three safeguards turned off: required signatures, the
+// ban on root in containers, and the gradual rollout of rules. None of them affects placement. The result must not be
+// stored.
 func (s *State) WithoutPolicies() *State {
 	open := *s
 	open.keyring.policy.Required, open.images.RootOff = false, false

@@ -10,65 +10,69 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// The limits of live programs.
+// Limits on live programs. A live program is a user-written controller, such as an autoscaler, that the leader runs.
 const (
 	MaxPrograms     = 32
-	MaxDecisions    = 20        // decisions kept per program
+	MaxDecisions    = 20        // how many of a controller's past changes are kept in its history
 	MaxLiveChanges  = 100       // changes listed per decision
 	MaxRecord       = 256 << 10 // bytes of LiveDecision.Record
 	maxRecordsBytes = 1 << 20   // maximum total size of one program's decision records
 )
 
-// Program is a stored live program: a user's program that computes the declarations of a set. Unless it is paused, it
-// owns the intents of that set.
+// Program is a stored live program: a user-written controller, such as an autoscaler. The leader runs it and applies the
+// declarations that it outputs, as one named group. Users cannot change those declarations unless they pause the program.
 type Program struct {
 	ProgramSpec
 	By       string `json:"by,omitempty"` // who applied it
 	Applied  uint64 `json:"applied"`      // index at which it was applied
-	Modified uint64 `json:"modified"`     // index at which it was last applied, paused or resumed, or made a change
+	Modified uint64 `json:"modified"`     // log index of the last deploy, pause or resume, or of the last output that was applied
 	Paused   bool   `json:"paused,omitempty"`
-	// Spent lists the changes that count against Limits.Changes, the oldest first.
+	// Spent holds the program's recent updates to its apps, oldest first. They count against its rate limit, Limits.Changes.
 	Spent     []SpentChange  `json:"spent,omitempty"`
 	Decisions []LiveDecision `json:"decisions,omitempty"` // the oldest first
 }
 
-// ProgramSpec is the declaration of a live program, as `apply --live` sends it.
+// ProgramSpec declares a user-written controller (a live program) for the leader to run. `ganglion apply --live` sends it.
 type ProgramSpec struct {
 	Set      string            `json:"set"`
 	Binaries map[string]string `json:"binaries"` // for each architecture, the package with the executable
 	Pins     []Pin             `json:"pins,omitempty"`
 	Limits   intent.LiveLimits `json:"limits,omitzero"`
-	// Token is the id of the operator's token on whose behalf the program acts, and Rights holds that token's rights. A
-	// program without a token has all rights.
+	// Token and Rights limit what the user's controller may declare. They hold the id and the permissions of the operator
+	// token on whose behalf it acts. Without a token it has all rights.
 	Token  string `json:"token,omitempty"`
 	Rights Rights `json:"rights,omitzero"`
 }
 
-// Pin ties an image or package name to a digest, so that the output of a live program may use that name.
+// Pin maps the name of an image or package to a fixed digest, like an entry in a lock file. A user's controller (a live
+// program) can then use that name in the apps that it generates.
 type Pin struct {
 	Source string              `json:"source"` // the image or package name, in the format of intent.Run.Source
 	Digest string              `json:"digest"`
-	Layers map[string][]string `json:"layers,omitempty"` // layer digests, if the pin is for an image
+	Layers map[string][]string `json:"layers,omitempty"` // digests of the layers, if Source names a container image
 }
 
-// SpentChange is a change by a live program that still counts against the program's rate limit.
+// SpentChange is an entry in the rate limiter of a user's controller (a live program). It stands for one recent update that
+// the controller made.
 type SpentChange struct {
 	Index  uint64 `json:"index"`
-	Result string `json:"result,omitempty"` // hash of the program's declarations after the change
+	Result string `json:"result,omitempty"` // hash of everything that the controller had declared as of this update
 }
 
-// LiveDecision is one change that a program has made to its set.
+// LiveDecision is an entry in the history of a user's controller (a live program). It describes one update to the apps that
+// the controller manages.
 type LiveDecision struct {
 	Index      uint64       `json:"index,omitempty"` // log index of the decision; Apply sets both Index and At
 	At         int64        `json:"at,omitempty"`    // Unix milliseconds by the proposer's clock; for display
 	Changes    []LiveChange `json:"changes,omitempty"`
 	More       int          `json:"more,omitempty"` // number of further changes that Changes does not list
 	ApprovedBy string       `json:"approved_by,omitempty"`
-	// Record holds the program's input and output, as package live encodes them. It is empty if they were too large.
+	// Record holds the encoded input and output of the controller run behind this decision. The Go package "live" defines
+	// the format. It is empty if the data was too large.
 	Record []byte `json:"record,omitempty"`
 }
 
-// LiveChange is the change of one intent by a program.
+// LiveChange describes how a user's controller (a live program) added, changed or removed one declaration, such as an app.
 type LiveChange struct {
 	Op      string   `json:"op"`   // intent.OpAdd, OpChange or OpRemove
 	Kind    string   `json:"kind"` // kind of declaration, such as intent.ChangeApp
@@ -100,13 +104,14 @@ func (c LiveChange) String() string {
 	return strings.TrimSuffix(strings.Join(parts, " and ")+": "+c.Because, ": ")
 }
 
-// Programs returns all live programs, by set.
+// Programs returns all live programs (user-written controllers), sorted by name.
 func (s *State) Programs() []Program { return listValues(s.programs) }
 
-// Program returns the live program of a set.
+// Program looks up a live program (a user-written controller). Each one is named after the group of apps that it manages.
 func (s *State) Program(set string) (Program, bool) { return lookupValue(s.programs, set) }
 
-// SpentChanges returns the indexes of the changes that count against the limits of programs.
+// SpentChanges returns the log indexes of the recent updates made by users' controllers. These updates still count against
+// the controllers' rate limits.
 func (s *State) SpentChanges() (list []uint64) {
 	for p := range radix.Values(s.programs) {
 		for _, c := range p.Spent {
@@ -116,8 +121,9 @@ func (s *State) SpentChanges() (list []uint64) {
 	return list
 }
 
-// CheckOwner rejects a user's change of a set, or of the intents with the given keys, if a running live program owns
-// them and would undo the change. verb names the change in the rejection.
+// CheckOwner stops users from editing declarations that a running controller (a live program) manages, since it would undo
+// the edit. It checks both the named group of apps and the individual declaration keys. The operation string is the prefix
+// of the error message.
 func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	owned := func(set string) bool {
 		p, ok := s.Program(set)
@@ -135,7 +141,7 @@ func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	return nil
 }
 
-// LastChange returns the latest kept change that p has made to an app.
+// LastChange returns the controller's most recent change to an app, if its bounded history still has one.
 func (p Program) LastChange(app string) (LiveChange, bool) {
 	for _, d := range slices.Backward(p.Decisions) {
 		if i := slices.IndexFunc(d.Changes, func(c LiveChange) bool { return KeyOf(c.Kind, c.Name) == app }); i >= 0 {
@@ -162,8 +168,8 @@ func (p ProgramSpec) Packages() (list []Package) {
 	return list
 }
 
-// StandingPackages returns the packages that the mesh keeps even if no app uses them: those of named images and of live
-// programs.
+// StandingPackages returns the packages that must not be garbage-collected even if no app uses them. These are the images
+// that users have pushed under a name, and the packages that users' controllers need.
 func (s *State) StandingPackages() (list []Package) {
 	for _, n := range s.images.Named {
 		list = append(list, n.Packages()...)

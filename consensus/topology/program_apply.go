@@ -9,43 +9,45 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// PutProgram declares or replaces the live program of a set. The program starts unpaused, with its rate limit reset.
-// Adopt lists the keys of intents that have no set and are to join this one.
+// PutProgram is the command that installs or replaces a live program, a user-written controller. The program starts
+// unpaused, with its rate limit reset. It takes over the existing declarations named in the Adopt field, provided that they
+// belong to no project yet.
 type PutProgram struct {
 	Spec  ProgramSpec `json:"spec"`
 	Adopt []string    `json:"adopt,omitempty"`
 }
 
-// SetProgram applies Op to the live program of a set. The apps and other declarations that the program has made stay as
-// they are.
+// SetProgram is the command that pauses, resumes or deletes a user-written controller, or refills its rate limit. The apps
+// that the controller has declared stay as they are.
 type SetProgram struct {
 	Set     string    `json:"set"`
 	Op      ProgramOp `json:"op"`
-	Through uint64    `json:"through,omitempty"` // for ProgramExpire: the log index up to which changes expire
+	Through uint64    `json:"through,omitempty"` // for ProgramExpire: the log index of the last update to drop from the rate limit
 }
 
 // ProgramOp is the operation of a SetProgram command.
 type ProgramOp string
 
-// The operations on a program.
+// The operations on a live program (a user-written controller).
 const (
 	ProgramPause  ProgramOp = "pause"
 	ProgramResume ProgramOp = "resume"
 	ProgramDelete ProgramOp = "delete"
-	ProgramExpire ProgramOp = "expire" // stops counting the changes up to a log index against the program's rate limit
+	ProgramExpire ProgramOp = "expire" // refills the rate limit by forgetting the controller's older updates
 )
 
-// LiveStep marks a PutIntents command as the decision of a live program, rather than a user's apply.
+// LiveStep is attached to an apply that comes from a controller (a live program) rather than from a user.
 type LiveStep struct {
 	// After is the Program.Modified index on which the decision is based. The command is rejected if that index has
 	// changed.
 	After    uint64       `json:"after"`
 	Remove   []string     `json:"remove,omitempty"` // declarations to delete, by their keys (see KeyOf)
-	Result   string       `json:"result,omitempty"` // hash of the resulting declarations; stored in SpentChange.Result
+	Result   string       `json:"result,omitempty"` // hash of everything that the controller will have declared after this apply
 	Decision LiveDecision `json:"decision"`
 }
 
-// liveProgramEditor stores live programs and their decisions.
+// liveProgramEditor handles the commands for live programs, the user-written controllers that the leader runs. It stores the
+// programs and applies their output.
 type liveProgramEditor struct {
 	state *State
 	tx    *txn
@@ -141,13 +143,13 @@ func (ed *liveProgramEditor) set(c SetProgram) *Rejected {
 	return nil
 }
 
-// UnknownProgram rejects a request that names a set without a live program.
+// UnknownProgram returns the "not found" error for a live program (a user-written controller).
 func UnknownProgram(verb, set string) *Rejected {
 	return reject(RejectUnknown, "%s live program %q: there is none of that name (ganglion live list)", Clip(verb), Clip(set))
 }
 
-// applyDecision applies a PutIntents command that a live program has produced. Every voter enforces the program's rate
-// limit, so the limit holds under any leader.
+// applyDecision applies the declarations that a user's controller has output. The controller's rate limit is checked here,
+// in the state machine, so that a change of leader cannot reset it.
 func (ed *liveProgramEditor) applyDecision(c PutIntents) *Rejected {
 	step := *c.Live
 	p, ok := ed.state.Program(c.Set)
@@ -211,8 +213,8 @@ func appendDecisionWithinLimits(list []LiveDecision, d LiveDecision) []LiveDecis
 	return append(slices.Clone(list[first:]), d)
 }
 
-// restore replaces the live programs with those of a snapshot. Each program keeps its recorded decisions, because they
-// describe the present mesh.
+// restore replaces all controllers with those of a snapshot. A controller that already exists keeps its current history and
+// rate limit, because a restore does not undo what has happened.
 func (ed *liveProgramEditor) restore(saved []Program) *Rejected {
 	if len(saved) > MaxPrograms {
 		return reject(RejectLimit, "restore: the snapshot has %d live programs, the limit is %d", len(saved), MaxPrograms)
@@ -231,7 +233,8 @@ func (ed *liveProgramEditor) restore(saved []Program) *Rejected {
 	return nil
 }
 
-// programChanges returns the programs that a restore adds, changes or removes, by set.
+// programChanges lists the controllers (live programs) that restoring a snapshot would add, change or remove, sorted by
+// name.
 func programChanges(s *State, saved []Program) (list []intent.Change) {
 	ops := map[string]string{}
 	for p := range radix.Values(s.programs) {
@@ -254,7 +257,8 @@ func programChanges(s *State, saved []Program) (list []intent.Change) {
 	return list
 }
 
-// savedPrograms returns the live programs for a Restore, without their indexes and decisions.
+// savedPrograms returns the users' controllers in the form that a restore needs. Their history and rate limit state are left
+// out.
 func (s *State) savedPrograms() (list []Program) {
 	for p := range radix.Values(s.programs) {
 		list = append(list, Program{ProgramSpec: p.ProgramSpec, By: p.By, Paused: p.Paused})

@@ -33,17 +33,17 @@ type ProofResult struct {
 // ProofOrder tells a host to verify a backup by restoring it into a scratch copy.
 type ProofOrder struct {
 	ID uint64 `json:"id"`
-	// Assignment describes the scratch copy, which runs the app's stable version. Its Data is unset, because the host
-	// must not touch the copy's real data.
+	// Assignment describes the throwaway copy into which the backup is restored. It runs the app's stable version. Its Data
+	// field is unset, so that the host cannot touch the real volumes.
 	Assignment Assignment    `json:"assignment"`
 	Backup     intent.Backup `json:"backup"`
-	Lineage    Lineage       `json:"lineage,omitempty"` // lineage of the copy's current data
+	Lineage    Lineage       `json:"lineage,omitempty"` // version history of the real copy's data, used to pick the matching backup
 }
 
 // ProofStatus is the state of the verification of a copy's backups.
 type ProofStatus struct {
 	RunsOn string `json:"runs_on,omitempty"` // the host on which a verification is running now
-	Number uint64 `json:"number,omitempty"`  // the revision at which the last verification with a result began
+	Number uint64 `json:"number,omitempty"`  // identifies the last completed restore test, by the state revision at its start
 
 	// The fields below describe the last verification that passed.
 	Proved    time.Time `json:"proved,omitzero"`
@@ -86,7 +86,7 @@ func checkTestRestore(o OneOff, app App, host Host) *Rejected {
 	return nil
 }
 
-// finishOneOff ends a one-off, and records its result if it verified a backup or loaded a dump.
+// finishOneOff removes a finished task from the state. For a restore test or a dump import, it also stores the result.
 func (ed *oneOffEditor) finishOneOff(c EndOneOff) {
 	named := func(o OneOff) bool { return o.ID == c.ID && o.Host == c.Host }
 	if i := slices.IndexFunc(ed.state.oneOffs, named); i >= 0 && c.Result != nil {
@@ -117,7 +117,8 @@ func (ed *oneOffEditor) recordTestRestore(o OneOff, result ProofResult) {
 	ed.state.apps = insert(ed.state.apps, o.App, newAppEntry(next, e))
 }
 
-// addTestRestores adds the backup verifications that a host runs to its assignments.
+// addTestRestores tells a host which backups to verify by a trial restore. It appends these tasks, and the packages that
+// they need, to the host's assignments.
 func (s *State) addTestRestores(out *HostAssignments) {
 	for _, o := range s.oneOffs {
 		app, declared := s.App(o.App)

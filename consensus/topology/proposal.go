@@ -45,15 +45,15 @@ func withVersionsAndSyntaxFlags(s *State, put PutIntents) PutIntents {
 	return put
 }
 
-// conditionUsesSizeOrRequests reports whether a reflex's when or clear expression contains a size literal or reads a
-// requests variable.
+// conditionUsesSizeOrRequests reports whether a rule's conditions use syntax that older releases lack: a size literal, or
+// one of the "requests.*" variables.
 func conditionUsesSizeOrRequests(r intent.Reflex) bool {
 	return slices.ContainsFunc([]string{r.When, r.Clear}, func(condition string) bool {
 		return expr.HasSize(condition) || expr.ReadsGroup(condition, "requests")
 	})
 }
 
-// explicitDaysLevel is the mesh level from which voters can parse the schedules that cron.Explicit writes.
+// explicitDaysLevel is the first feature level at which all voters can parse the schedules that cron.Explicit writes.
 const explicitDaysLevel = 4
 
 // ExplicitDays returns a user's intents with each schedule rewritten by cron.Explicit. It leaves the schedules
@@ -68,9 +68,9 @@ func (s *State) ExplicitDays(in intent.Intents) intent.Intents {
 	return in
 }
 
-// VersionOf returns the name of the version that spec declares. An existing version keeps its
-// name even if this release's defaults would give another, so that an upgrade restarts no
-// copy.
+// VersionOf returns the version name for a spec, which is normally the spec's hash. A new ganglion release may hash the same
+// spec differently, because its default values differ. So if an equivalent version is already stored, its name is reused,
+// and the upgrade restarts no copy.
 func (s *State) VersionOf(spec intent.App) string {
 	name := spec.Version()
 	e, ok := s.apps.Get([]byte(spec.Name))
@@ -85,12 +85,13 @@ func (s *State) VersionOf(spec intent.App) string {
 	return name
 }
 
-// CheckRollback returns an error if a kept version would be invalid in combination with the app's current unversioned
-// fields, which a rollback keeps. Only the proposer may call it, because releases disagree on validity. For the same
-// reason it ignores the problems that either specification already has by itself.
+// CheckRollback checks that rolling back to a stored version gives a valid app. A rollback combines the old version with
+// current settings such as the count, and the two may conflict. Problems that either spec has on its own are ignored, since
+// it was accepted once. Do not call this from Apply: validation rules differ between releases, so voters could diverge.
 func (a App) CheckRollback(version string) error {
-	// A retired version of a Compose service only lends its volumes, and lacks the service's arguments and network. A
-	// rollback keeps the current count, and so would start copies of that version.
+	// A service that was removed from a Compose file can remain as a stub, because other services still mount its volumes.
+	// The stub has no arguments or network and must never run. A rollback to it would start it, since the current count is
+	// kept.
 	if lending.IsRetired(a.Versions[version]) && a.Spec.Copies() > 0 {
 		return fmt.Errorf("roll back app %s: version %s only lent its volumes to other services; apply the earlier files with --prune instead", a.Spec.Name, version)
 	}

@@ -54,8 +54,8 @@ func (c portClaim) String() string {
 	return fmt.Sprintf("app %s%s has the static port %d on the host's network", c.app, set, c.first)
 }
 
-// declaredPortClaims returns the host ports that an app's declaration needs. While the current version is unproved, it
-// includes those of the stable version, to which a failed update would return.
+// declaredPortClaims returns the host ports that an app needs. Until a rollout has succeeded, the previous stable version's
+// ports stay reserved too, in case of a rollback.
 func declaredPortClaims(a *App) (claims []portClaim) {
 	specs := []intent.App{a.Spec}
 	if a.OnTrial() {
@@ -118,9 +118,9 @@ func portClaims(s *State) (claims []portClaim) {
 	return claims
 }
 
-// checkPublishedPorts rejects a user's command after which two apps would use the same published port. A published port
-// captures the packets on every host, even if another process listens there. An app may publish its own static port,
-// because that is how it switches to its own network.
+// checkPublishedPorts rejects a change that would make one app publish a host port that another app uses. A published port
+// intercepts the traffic on every host, even if another process listens there. An app cannot conflict with itself. That lets
+// an update replace a static port on the host's network by the same port, published.
 func checkPublishedPorts(t *txn, before *State, c Command) *Rejected {
 	if c.PutIntents == nil && c.Rollback == nil && c.Restore == nil {
 		return nil

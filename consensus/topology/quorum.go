@@ -16,8 +16,9 @@ const (
 	// A recovery continues the log at the next multiple of 1<<recoveryShift, above every index that the lost voters can
 	// reach. Fencing tokens, generations and data ids are indexes, so they keep rising.
 	recoveryShift = 32
-	// recoveryEras is how much a quorum recovery raises the era. The gap is large because lost voters that keep running
-	// may restore snapshots, which raises their era by one each time.
+	// recoveryEras is added to the era when a lost quorum is recovered. The era is a counter that hosts compare to decide
+	// whose state is newer. The jump is large, because the voters presumed lost may still be running, and each snapshot
+	// restore there adds one.
 	recoveryEras = 1000
 
 	// unknownHolder is the placeholder host for leases that the lost voters may have granted. It is not a valid host
@@ -53,13 +54,15 @@ type Survivor struct {
 	Network *SurvivingNetwork `json:"network,omitempty"` // the network settings and address block in the host's names table
 }
 
-// Recovered returns the state with which a mesh continues after it has lost its quorum, and the changes that the
-// survivors have and s lacks. The revision of the result is the index at which the log continues.
+// Recovered builds the state from which a mesh restarts after losing its quorum for good. Surviving hosts may know of
+// changes that are missing from the remaining Raft log. Those are merged in, and also returned as a list. The new log
+// continues at the new state's revision.
 //
-// Every host must be listed as lost or as a survivor. A host that was not asked could hold data that the result does
-// not know of, and would then delete that data.
+// Every host must be listed as either lost or surviving. An unlisted host might run an app that the recovered state does not
+// know. It would take that app for deleted, and discard its data.
 func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
-	// Continue above every index and era that a survivor has seen.
+	// Discard unverifiable claims of worker hosts. Then pick a log index and a restore counter (era) above any that a
+	// surviving host has seen, so that all hosts accept the new state.
 	c, dropped := c.withVerifiedWorkerReports(s)
 	index, era := max(c.Index, s.revision), s.era
 	for _, h := range c.Survivors {
@@ -86,7 +89,7 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	adopt.raiseCountsToAdoptedCopies()
 	ed.leases.presumeLeasesGranted(c)
 
-	t.state.transfers = New().transfers // the hosts' records of transfers are valid only in their era
+	t.state.transfers = New().transfers // cancel all data transfers: hosts discard their side of them after a recovery
 	if r := ed.services.updateServices(s); r != nil {
 		return nil, nil, r
 	}
@@ -109,8 +112,9 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	return next, adopt.adoptions, nil
 }
 
-// survivorsNewerThan returns the survivors whose assignments may be newer than the log, the newest last. The end of the
-// log may be uncommitted, so assignments from a later term count as newer at any index.
+// survivorsNewerThan finds the surviving hosts that may have seen changes which the remaining Raft log lacks. The most
+// up-to-date host comes last. A host qualifies if its assignments have a higher log index. A higher term is enough too,
+// because the tail of the log may never have been committed.
 func (c QuorumRecovery) survivorsNewerThan(s *State) (list []Survivor) {
 	for _, h := range c.Survivors {
 		a := h.Assignments
@@ -156,13 +160,14 @@ func RemoveLost(h Host) RemoveHost {
 	return RemoveHost{Name: h.Name, ID: h.ID, Left: true, Unproved: []string{"copies", "files"}}
 }
 
-// Lost reports whether the host was removed by a recovery of the quorum. If it returns, it stops
-// its copies and keeps their files.
+// Lost reports whether the host was written off during a recovery from quorum loss. Should such a host come back online, it
+// stops its copies but keeps their files.
 func (r Revocation) Lost() bool { return r.Left && len(r.Unproved) > 0 }
 
-// presumeLeasesGranted gives every singleton and floating address a lease with an unknown holder, because the lost
-// voters may have granted one that the log lacks. The next grant then waits for the longest grace period. A singleton
-// that still runs keeps its lease: its host has renewed in time, so no other host can have received it.
+// presumeLeasesGranted prevents duplicate singletons and floating IPs after a recovery from quorum loss. A singleton that
+// still runs on a surviving host keeps its lease there, as nobody else can have it. Any other lease may have been granted by
+// the lost voters without our knowledge. It is assigned to a placeholder host, so that the next grant waits out the longest
+// grace period.
 func (ed *leaseEditor) presumeLeasesGranted(c QuorumRecovery) {
 	timers, leased := c.Timers.OrDefault(), ed.state.ClaimedAddresses()
 	for l := range radix.Values(ed.state.leases) {

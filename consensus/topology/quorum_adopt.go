@@ -18,14 +18,14 @@ type AdoptionKind string
 const (
 	AdoptedHost    AdoptionKind = "host"    // a host has joined
 	AdoptedRemoval AdoptionKind = "removal" // a host was removed
-	AdoptedApp     AdoptionKind = "app"     // an app was declared; its place and count are unknown
+	AdoptedApp     AdoptionKind = "app"     // a new app was found; its placement rules and count could not be recovered
 	AdoptedChange  AdoptionKind = "change"  // an app was changed
-	AdoptedCount   AdoptionKind = "count"   // an app has more copies
+	AdoptedCount   AdoptionKind = "count"   // an app's count was raised to match the copies found on the hosts
 	AdoptedCopy    AdoptionKind = "copy"    // a copy was placed on Host
-	AdoptedLeft    AdoptionKind = "left"    // a copy with data has left Host for an unknown place; it stays stopped
+	AdoptedLeft    AdoptionKind = "left"    // a copy with data is gone from its host, and its new host is unknown; it stays stopped
 	AdoptedData    AdoptionKind = "data"    // the data of a copy has arrived on Host
 	AdoptedMirror  AdoptionKind = "mirror"  // Host holds a mirror of a copy
-	AdoptedRemains AdoptionKind = "remains" // only the data of an app is left; it stays stopped
+	AdoptedRemains AdoptionKind = "remains" // data was found for an unknown app; a stopped placeholder app now protects it
 	AdoptedReflex  AdoptionKind = "reflex"  // a reflex was declared or changed
 )
 
@@ -42,7 +42,7 @@ type survivorStateMerger struct {
 	*editors
 	logState       *State      // the state built from the surviving log, before the recovery
 	newerSurvivors []Survivor  // hosts whose assignments may be newer than the log, the newest last
-	dropped        []Placement // placements in the log that workers with newer assignments no longer have
+	dropped        []Placement // outdated placements: the log has them, but their worker hosts say that they are gone
 	adoptions      []Adoption
 }
 
@@ -133,8 +133,8 @@ func (ad *survivorStateMerger) adoptDrainState(h Survivor) {
 	}
 }
 
-// adoptServiceSlots adopts the service addresses that the survivors use. Slots must have no gaps, so a slot that no
-// survivor lists gets a placeholder with an invalid app name.
+// adoptServiceSlots recovers the apps' service IPs from the surviving hosts. These IPs are allocated consecutively, and the
+// state allows no gaps. So an IP that no host knows of is reserved under a dummy app name.
 func (ad *survivorStateMerger) adoptServiceSlots(survivors []Survivor) {
 	bySlot, last := map[int]Service{}, 0
 	for _, h := range survivors {
@@ -154,11 +154,11 @@ func (ad *survivorStateMerger) adoptServiceSlots(survivors []Survivor) {
 	}
 }
 
-// adoptSecretRefs adds the secret values that the log lacks, without their ciphertext. The hosts that have such a value
-// keep it; no other host can get it.
+// adoptSecretRefs registers the secret versions that hosts use but the remaining log lacks. Only the version number and id
+// can be recovered, not the content. Hosts that already have the content can keep using it, but no other host can fetch it.
 func (ad *survivorStateMerger) adoptSecretRefs(refs []SecretRef) {
 	for _, ref := range refs {
-		if ad.state.secrets.hasValue(ref) || OwnSecret(ref.Name) { // skip lost certificates too, because the leader obtains new ones
+		if ad.state.secrets.hasValue(ref) || OwnSecret(ref.Name) { // already known, or managed by the mesh: the leader reissues lost certificates
 			continue
 		}
 		x, _ := ad.state.secrets.Get(ref.Name)
@@ -200,8 +200,9 @@ func (ad *survivorStateMerger) adoptCopies() {
 	}
 }
 
-// unplaceDepartedCopy removes a placement that its host no longer has in its newer assignments. A copy with data is
-// marked as stopped: its data may have moved to a lost host, so it must not start on the old files.
+// unplaceDepartedCopy removes a placement that is in the remaining log but that its host has since given up. A copy with
+// volumes is also marked as stopped. It may have moved to one of the lost hosts and written newer data there, so it must not
+// restart on its old files.
 func (ad *survivorStateMerger) unplaceDepartedCopy(p Placement) {
 	ad.tx.unplace(p.Key())
 	if app, _ := ad.state.App(p.App); app.KeepsData() {
@@ -211,7 +212,8 @@ func (ad *survivorStateMerger) unplaceDepartedCopy(p Placement) {
 	}
 }
 
-// adoptApp declares or updates the app of an adopted assignment. latest supplies the fields that belong to no version.
+// adoptApp creates or updates an app from a copy that a surviving host runs. Unversioned settings, such as the update
+// policy, come from the second argument, the newest spec that any host has.
 func (ad *survivorStateMerger) adoptApp(a Assignment, latest intent.App) {
 	p := a.Placement
 	if old, ok := ad.state.App(p.App); ok && old.Created < a.Created {
@@ -255,11 +257,13 @@ func (ad *survivorStateMerger) declareApp(spec intent.App, version string, creat
 	spec = intent.Intents{Apps: []intent.App{spec}}.Normalize().Apps[0]
 	ad.apps.putApp(spec, PutIntents{Versions: map[string]string{spec.Name: version}})
 	app, _ := ad.state.App(spec.Name)
-	app.Created = created // hosts delete an app's files if its Created index is later than theirs
+	// Keep the original creation index. With a newer one, hosts would assume that the app was deleted and recreated, and
+	// would delete its files.
+	app.Created = created
 	ad.tx.setApp(app)
 }
 
-// adoptPlacement stores the placement and the home of a copy exactly as its host reports them.
+// adoptPlacement records a copy's placement and the location of its data, exactly as a surviving host reports them.
 func (ad *survivorStateMerger) adoptPlacement(a Assignment) {
 	p := a.Placement
 	app, _ := ad.state.App(p.App)
@@ -292,8 +296,8 @@ func (ad *survivorStateMerger) adoptPlacement(a Assignment) {
 	ad.tx.storePlacement(p)
 }
 
-// jobWithAdoptedRun returns the app's Job with the run that the adopted placement p belongs to. A run that has ended is
-// not repeated, although its outcome is unknown.
+// jobWithAdoptedRun reconstructs a job's latest run from the placement that a surviving host reports. If the run has already
+// ended, its outcome is unknown, and it is not repeated automatically.
 func (a App) jobWithAdoptedRun(p Placement) Job {
 	job := a.Job
 	if !job.Active() || job.Run.Version != p.Version {
@@ -302,7 +306,7 @@ func (a App) jobWithAdoptedRun(p Placement) Job {
 	if p.Stopped {
 		job.Run.Outcome, job.Run.Why, job.Run.Host = RunStopped, "its outcome was lost with the quorum", p.Host
 		if a.Spec.Once {
-			job.Run.Outcome = RunFailed // the next apply runs it again
+			job.Run.Outcome = RunFailed // a run-once job that is marked failed can be retried by applying it again
 		}
 		job.Last = job.Run
 	}
@@ -337,8 +341,9 @@ func (ad *survivorStateMerger) adoptMirrors(h Survivor) {
 	}
 }
 
-// declareMirroredApp adds the volumes and mirror settings from a mirror order to the app's declaration, and returns the app.
-// An unknown app becomes a stopped placeholder that keeps its data until a user applies it again.
+// declareMirroredApp makes an app's spec match a mirror that was found on a surviving host. It adds the missing volumes and
+// the mirror settings, and returns the updated app. If the app does not exist, a stopped placeholder is created to protect
+// the data until a user applies the app again.
 func (ad *survivorStateMerger) declareMirroredApp(spec intent.App, known bool, o MirrorOrder) App {
 	had := spec.VolumeDirs()
 	spec.Volumes = maps.Clone(spec.Volumes)
@@ -377,7 +382,8 @@ func (ad *survivorStateMerger) declarePlaceholderApp(spec intent.App, created ui
 	ad.recordAdoption(AdoptedRemains, spec.Name, "")
 }
 
-// completeArrivedTransfers completes the transfers from lost hosts whose data has fully arrived on the survivor h.
+// completeArrivedTransfers rescues data that was being moved off a host when that host was lost. If the surviving host has
+// received all of it, the move is recorded as complete.
 func (ad *survivorStateMerger) completeArrivedTransfers(h Survivor, lost []Host) {
 	for _, o := range h.Assignments.Transfers {
 		if o.To != h.Name || o.Recovers() || !slices.Contains(h.Arrived, o.ID) || !slices.ContainsFunc(lost, func(x Host) bool { return x.Name == o.From }) {
@@ -397,8 +403,8 @@ func (ad *survivorStateMerger) completeArrivedTransfers(h Survivor, lost []Host)
 	}
 }
 
-// adoptSensesAndReflexes adopts the senses and reflexes outside of apps. A reflex that is still being staged stays as
-// the log has it.
+// adoptSensesAndReflexes recovers the mesh-wide sensors and self-healing rules from a surviving host's assignments. It skips
+// rules whose gradual rollout is unfinished; those keep the version from the log.
 func (ad *survivorStateMerger) adoptSensesAndReflexes(a HostAssignments) {
 	for _, spec := range a.Senses {
 		old, _ := ad.state.Sense(spec.Name)
@@ -436,9 +442,9 @@ func (ad *survivorStateMerger) raiseCountsToAdoptedCopies() {
 	}
 }
 
-// countPeersAndStopDataless returns the highest placed copy number of an app with peers, plus one. It marks lower-numbered
-// copies as stopped if the location of their data is unknown, because on empty volumes they could form a quorum of their
-// own.
+// countPeersAndStopDataless infers the size of a clustered app, such as etcd, from its highest copy number: if db/2 is
+// placed, it returns 3. It also marks the members whose data cannot be located as stopped. Started with empty volumes, they
+// could form a second cluster.
 func (ad *survivorStateMerger) countPeersAndStopDataless(app *App) (count int) {
 	for _, p := range ad.state.PlacementsOf(app.Spec.Name) {
 		count = max(count, p.N+1)

@@ -82,6 +82,6 @@ type SetRebalance struct {
 // Rebalance returns the mesh's "rebalance" setting.
 func (s *State) Rebalance() Rebalance { return s.rebalance }
 
-// Rebalanced returns the spent rebalance budget: the index at which each move began, in order.
-// Expired entries are removed when the next move begins.
+// Rebalanced returns the log indexes at which the recent rebalancing moves began, oldest first. Each counts against the rate
+// limit on rebalancing. Expired entries are removed when the next move begins.
 func (s *State) Rebalanced() []uint64 { return s.rebalanceMoves }

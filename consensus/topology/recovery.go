@@ -6,10 +6,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Source names the mirror, backup or kept data from which a transfer reads, instead of the copy's current data. A transfer
-// with a Source is a recovery. Its destination may be the copy's current host, and the copy needs no placement.
+// Source says what a copy's data is restored from: a mirror, a backup, or an old data directory that a host has retained. A
+// transfer with a Source is called a recovery. Unlike a move, it may target the copy's current host, and it works even if
+// the copy is not assigned to any host.
 type Source struct {
-	Holder Holder `json:"holder,omitzero"` // the host with the mirror or, if its ID is 0, with the kept data
+	Holder Holder `json:"holder,omitzero"` // the mirror to read from; for a retained directory, only the host name is set
 	Kept   string `json:"kept,omitempty"`  // id of the kept data directory to restore; see KeptData
 	// Auto marks a recovery that the leader began by itself. It is cancelled if the host with the copy's data returns in
 	// time.
@@ -17,14 +18,15 @@ type Source struct {
 	// Undoes is set if the recovery returns the copy to its data from before a failed restore. It holds the reason for
 	// that failure.
 	Undoes string `json:"undoes,omitempty"`
-	// Interrupts is set if the copy is still loading the dump of an earlier restore.
+	// Interrupts is true if this restore aborts an earlier one, whose database import is still running.
 	Interrupts bool `json:"interrupts,omitempty"`
 
 	Target   string `json:"target,omitempty"`   // name of the backup target that has the backup
 	Snapshot string `json:"snapshot,omitempty"` // restic's id of the backup
 	UID      int    `json:"uid,omitempty"`      // owner of the copy's directory in the backup
 	GID      int    `json:"gid,omitempty"`
-	// Dump is set if the backup is a database dump. It names the app whose intent.Dump has the command to load it.
+	// Dump is empty for a backup of files. For a database dump, it is the name of the app whose backup settings provide the
+	// import command.
 	Dump string `json:"dump,omitempty"`
 
 	Taken   int64   `json:"taken,omitempty"` // the time of the data, in Unix milliseconds
@@ -32,7 +34,7 @@ type Source struct {
 	Bytes   int64   `json:"bytes,omitempty"` // disk space that the backup's data takes; 0 if unknown
 }
 
-// Recovers reports whether the transfer is a recovery: it reads from a mirror, a backup or kept data instead of the copy's
+// Recovers reports whether the transfer restores saved data, such as a mirror or a backup, rather than moving the copy's
 // current data.
 func (transfer Transfer) Recovers() bool { return transfer.Source != Source{} }
 
@@ -48,7 +50,7 @@ func (s Source) String() string {
 	return "the mirror on " + s.Holder.Host + " of " + at
 }
 
-// beginRecovery applies a MoveCopy command that restores the copy from a mirror, a backup or kept data.
+// beginRecovery starts restoring a copy's data from a mirror, a backup, or an old data directory that a host has retained.
 func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *Rejected {
 	key, from := CopyKey{c.App, c.N}, c.Source
 	h, ok := e.Home(c.N)
@@ -84,8 +86,8 @@ func (a App) hasDataOnHost(host Host) bool {
 	return false
 }
 
-// finishWithoutStartingCopy completes a recovery, or the transfer of an unplaced copy: it records that the data is on the target
-// host, but does not start the copy. If the copy is to start at once, a Place command completes the transfer instead.
+// finishWithoutStartingCopy records that moved or restored data has arrived on its destination host, for a copy that is not
+// to run yet. Other transfers are completed by the command that places and starts the copy.
 func (ed *transferEditor) finishWithoutStartingCopy(key CopyKey, transfer Transfer) *Rejected {
 	p, placed := ed.state.Placement(key)
 	if transfer.Unplaced && transfer.Final {
@@ -109,8 +111,8 @@ func (ed *transferEditor) finishWithoutStartingCopy(key CopyKey, transfer Transf
 	return nil
 }
 
-// homeAfterRecovery returns a copy's Home record after its data was recovered onto the given host. Mirrors on other hosts
-// are kept.
+// homeAfterRecovery builds the new record of where a copy's data is, once it has been restored onto the given host. Mirrors
+// on other hosts stay in use.
 func (ed *dataLocationEditor) homeAfterRecovery(old Home, to Host, transfer Transfer) Home {
 	h := Home{
 		N: old.N, Began: old.Began, Host: to.Name, HostID: to.ID, Data: Data{ID: transfer.ID, Origin: DataMoved},
@@ -118,19 +120,20 @@ func (ed *dataLocationEditor) homeAfterRecovery(old Home, to Host, transfer Tran
 		Checkpoint: Checkpoint{Loss: Loss{Nonce: uint32(transfer.ID), Why: "it started from " + transfer.Source.String()}}, LossAt: ed.tx.at,
 	}
 	if transfer.Source.Dump != "" && ed.state.level >= RepairLevel {
-		if h.Replaced = old.Lineage; transfer.Source.Interrupts { // half-loaded data is of no use, so keep the lineage from before it
+		if h.Replaced = old.Lineage; transfer.Source.Interrupts { // an aborted import leaves useless data, so keep the earlier fallback
 			h.Replaced = old.Replaced
 		}
 	}
-	if transfer.Source.Undoes != "" { // the copy has all the writes that it had before the restore
+	if transfer.Source.Undoes != "" { // this undoes a failed restore, so the original data is back and nothing was lost
 		h.Checkpoint.Loss, h.LossAt = Loss{}, 0
 		h.Stayed, h.RestoreFailed = transfer.Source.Undoes, true
 	}
 	return h
 }
 
-// mirrorHostsAfterTransfer returns the hosts that still keep a mirror after a transfer has arrived on the given host. That host
-// is dropped, because the copy now runs on its mirror's files, unless the data came from a backup.
+// mirrorHostsAfterTransfer returns the mirrors that remain once a copy's data has arrived on the given host. A mirror on
+// that very host is dropped, because its files have become the live data. A restore from a backup leaves all mirrors in
+// place.
 func (h Home) mirrorHostsAfterTransfer(host string, transfer Transfer) []Holder {
 	if transfer.Source.Snapshot != "" {
 		return h.Holders
@@ -138,15 +141,16 @@ func (h Home) mirrorHostsAfterTransfer(host string, transfer Transfer) []Holder 
 	return h.mirrorHostsExcept(host)
 }
 
-// isRecoveryValid reports whether a recovery is still valid: the copy's home is unchanged, and the source still exists.
+// isRecoveryValid reports whether a restore in progress can go on. The copy's data must not have been moved or replaced
+// meanwhile, and the source of the restore must still exist.
 func (s *State) isRecoveryValid(transfer AppTransfer) bool {
 	app, _ := s.App(transfer.App)
 	h, ok := app.Home(transfer.N)
 	return ok && h.Host == transfer.From && h.Data.ID < transfer.ID && s.hasRecoverySource(h, transfer.Source)
 }
 
-// hasRecoverySource reports whether the source of a recovery is still in the mesh: the mirror, or the host with the kept
-// data.
+// hasRecoverySource reports whether the data to restore from is still available. A mirror must still be assigned to its
+// host. For a retained directory, its host must still be in the mesh.
 func (s *State) hasRecoverySource(h Home, from Source) bool {
 	if from.Kept != "" {
 		_, ok := s.Host(from.Holder.Host)

@@ -9,7 +9,8 @@ import (
 // holds them all.
 const MaxReflexes = 1000
 
-// Reflex is a stored reflex that is declared outside of apps. The reflexes of an app are in the app's Spec.
+// Reflex is a stored self-healing rule: a condition, and the actions that a host takes when it holds. This type is for
+// top-level rules. Rules declared inside an app are part of the app's spec.
 type Reflex struct {
 	Spec     intent.Reflex `json:"spec"`
 	Set      string        `json:"set,omitempty"`
@@ -17,7 +18,7 @@ type Reflex struct {
 	Modified uint64        `json:"modified"` // index of the last change of Spec or Set
 }
 
-// DeleteReflex removes a reflex that is declared outside of apps.
+// DeleteReflex is the command that removes a top-level reflex rule, that is, one that does not belong to an app.
 type DeleteReflex struct {
 	Name string `json:"name"`
 }
@@ -25,14 +26,13 @@ type DeleteReflex struct {
 // ReflexKey returns the key of a reflex in PutIntents.Expect.
 func ReflexKey(name string) string { return "reflex/" + name }
 
-// Reflexes returns all reflexes outside of apps, by name.
+// Reflexes returns all top-level reflex rules, sorted by name. Rules that belong to an app are not included.
 func (s *State) Reflexes() []Reflex { return listValues(s.reflexes) }
 
-// Reflex returns a reflex outside of apps by its name.
+// Reflex returns the top-level reflex rule with the given name. It does not find rules that belong to an app.
 func (s *State) Reflex(name string) (Reflex, bool) { return lookupValue(s.reflexes, name) }
 
-// reflexSpecs returns the specifications of the reflexes outside of apps. Every host runs all
-// of them.
+// reflexSpecs returns the specs of the mesh-wide reflex rules, which every host evaluates.
 func reflexSpecs(reflexes radix.Tree[*Reflex]) []intent.Reflex {
 	var list []intent.Reflex
 	for r := range radix.Values(reflexes) {
@@ -84,7 +84,7 @@ func (ed *reflexEditor) put(spec intent.Reflex, set string) {
 		if next.Set == old.Set && sameEncoding(old.Spec, spec) {
 			return
 		}
-		if sameEncoding(old.Spec, spec) { // the reflex only moved to another set of declarations, so hosts need no update
+		if sameEncoding(old.Spec, spec) { // only the project that owns the rule has changed, so hosts need no update
 			ed.state.reflexes, ed.tx.changed = insert(ed.state.reflexes, spec.Name, &next), true
 			return
 		}
@@ -107,7 +107,7 @@ func (ed *reflexEditor) drop(name string) {
 	ed.tx.markAllHostsChanged()
 }
 
-// restore replaces the reflexes outside of apps with those of a snapshot.
+// restore replaces all top-level reflex rules with those of a snapshot.
 func (ed *reflexEditor) restore(saved []Reflex) *Rejected {
 	var specs []intent.Reflex
 	named := map[string]bool{}

@@ -13,8 +13,8 @@ import (
 // under the new generation. The rollout then judges it like a restarted copy.
 type Reload struct {
 	Since uint64 `json:"since"` // the oldest generation whose process can keep running without a restart
-	// Signal is the last generation that changed a secret or a file with on_change = signal. A process of
-	// an earlier generation gets SIGHUP.
+	// Signal tells the host whether to send SIGHUP: it does if the process is on a generation lower than this value. It is
+	// the generation of the latest change to a secret or file that has on_change = signal.
 	Signal uint64 `json:"signal,omitempty"`
 }
 

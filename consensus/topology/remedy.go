@@ -36,7 +36,7 @@ func SortRemedies(list []Remedy) {
 	})
 }
 
-// String returns the effect and the command, for a text that has stated the precondition.
+// String formats the advice as "to EFFECT: COMMAND". It omits the precondition, which the caller must have printed already.
 func (r Remedy) String() string { return "to " + r.Effect() + ": " + r.Command }
 
 // WithPrecondition returns the precondition, the effect and the command.
@@ -55,7 +55,8 @@ func (r Remedy) Effect() string {
 	return r.Does + ", without the writes since " + r.Since.UTC().Format(time.DateTime) + " UTC"
 }
 
-// EffectAt returns the text of Effect, followed by the age of the data at now.
+// EffectAt describes the remedy as Effect does. If the remedy restores a mirror or backup, it adds how old that is at the
+// given time.
 func (r Remedy) EffectAt(now time.Time) string {
 	if r.Since.IsZero() {
 		return r.Effect()
@@ -73,7 +74,8 @@ type Remedies struct {
 	// consistent.
 	Project string
 
-	// Rejoins is set if enough peers are ready to give an empty copy all the data.
+	// Rejoins is true if the copy can start empty and catch up by replication, because enough other members of its cluster
+	// are ready.
 	Rejoins bool
 	// Client is set if the copy only makes dumps of another app's data, and has no data itself.
 	Client bool
@@ -83,8 +85,8 @@ type Remedies struct {
 	Backup      bool
 	BackupTaken time.Time // time of the backup's data; zero if unknown
 	Kept        KeptData  // an unused data directory that the copy could start from; zero if there is none
-	// Volume names a missing volume into which a user can copy files. If Stranded is set, the copy must first be moved to
-	// another host.
+	// Volume names a volume whose files are missing, and that a user could refill with "ganglion cp". Stranded is true if
+	// the copy has to be assigned to another host before files can be put back.
 	Volume   string
 	Stranded bool
 	Empty    bool
@@ -103,8 +105,9 @@ func (r Remedies) Ordered() (list []Remedy) {
 		}
 	}
 
-	// Do not offer older data to a copy that can rejoin its peers, because they would refuse it. Nor to one that only dumps
-	// another app, because the restore would overwrite that healthy app.
+	// In two cases, starting empty is the only advice. A member of a healthy cluster catches up from the others, which would
+	// refuse old data. A backup sidecar has no data of its own, and restoring its dump would overwrite the healthy database
+	// that it serves.
 	var unknown time.Time
 	offer(r.Rejoins, "start empty and get the data from its peers", move+" --empty", HarmNone, unknown)
 	offer(r.Client && !r.Rejoins, "start empty, as it has no data of its own", move+" --empty", HarmNone, unknown)
@@ -113,7 +116,9 @@ func (r Remedies) Ordered() (list []Remedy) {
 	}
 
 	kept, fromKept := r.Kept.Written, "start from data that "+r.Kept.Host+" keeps"
-	if !r.Kept.Relation.OneLine() && !kept.IsZero() { // forked data also lacks earlier writes, so its time does not bound the loss
+	// This data has diverged from the current data. It may lack writes from before its timestamp, so do not promise that
+	// only later ones are lost.
+	if !r.Kept.Relation.OneLine() && !kept.IsZero() {
 		fromKept += " (" + DataSize(r.Kept.Bytes) + ", of a fork that ended " + kept.UTC().Format(time.DateTime) + " UTC)"
 		kept = unknown
 	}
@@ -125,8 +130,8 @@ func (r Remedies) Ordered() (list []Remedy) {
 	offer(r.Stranded, "put files back", move+" --restore", HarmData, unknown)
 	offer(r.Empty, "begin without the data", move+" --empty", HarmData, unknown)
 
-	// If the backup's time is unknown because the copy's host is lost, keep the order above. The backup is then probably
-	// newer than data that a move has left behind.
+	// Sorting would rank a backup of unknown age below other data. The age is unknown when the copy's host is lost, yet the
+	// backup is probably newer than a leftover directory. So skip sorting in that case.
 	if !r.Backup || !r.BackupTaken.IsZero() {
 		SortRemedies(list)
 	}

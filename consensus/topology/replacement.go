@@ -12,8 +12,8 @@ import (
 // so this uses none of the disruption budget. Replacements exist only while the app is
 // otherwise unchanged, and are not part of rollouts.
 
-// Relief marks a surge copy as a replacement. After healthy_for it becomes a regular copy, and
-// the replaced copy is removed. The copy thus moves without downtime, under a new number.
+// Relief marks a temporary extra copy as the replacement of another, so that a move causes no downtime. For example, web/3
+// starts on the new host. Once it has been ready for healthy_for, it becomes a regular copy and web/1 is removed.
 type Relief struct {
 	N    int    `json:"n"`    // number of the copy that is being replaced
 	From string `json:"from"` // host of the copy that is being replaced
@@ -29,14 +29,14 @@ type Unfit struct {
 	Index   uint64 `json:"index"`
 }
 
-// UnfitHost names the app and host of a failed replacement copy, in the Place command that removes the copy.
+// UnfitHost reports that an app's replacement copy failed on a host, so that the planner avoids this host next time.
 type UnfitHost struct {
 	App  string `json:"app"`
 	Host string `json:"host"`
 }
 
-// StillUnfit returns the entries of App.Unfit that still apply: those for the current version that were recorded since
-// the user's last change.
+// StillUnfit returns the hosts to avoid because a replacement copy of the app failed there. Failures are forgotten when the
+// app's version changes or a user modifies the app.
 func (a App) StillUnfit() []Unfit {
 	return slices.DeleteFunc(slices.Clone(a.Unfit), func(u Unfit) bool { return u.Version != a.Version || u.Index < a.Modified })
 }

@@ -10,27 +10,26 @@ import (
 // MaxRestore is the maximum size of an encoded Restore command, in bytes.
 const MaxRestore = 32 << 20
 
-// Restore is the command that returns a mesh to the declarations of a snapshot, and begins a new era. Assignments of a later
-// era count as newer whatever their index, so hosts act on no older assignments (S3).
+// Restore is the command that returns a mesh to the declarations of a snapshot. It also raises the era, a counter of
+// restores. Hosts compare eras before log indexes, so the restored state counts as newer than anything that they have. See
+// "no older assignments" (S3) in docs/promises.md.
 //
-// It acts like an apply of all saved intents with --prune. An existing app returns to its
-// saved specification by its update policy: matching copies keep running, and the others
-// change within the disruption budget (S5) as a contained rollout (S6). A deleted app returns
-// with its versions, and its copies go to their former hosts. Generations are never restored;
-// each is an index of this log and therefore unique.
+// It works like applying all saved declarations with --prune. An existing app goes through a normal rollout, in which
+// matching copies keep running. The usual guarantees in docs/promises.md hold: "disruption budget" (S5) and "contained
+// rollout" (S6). A deleted app comes back with its stored versions, and its copies return to their former hosts. Generation
+// numbers are not restored, because they are log indexes and must stay unique.
 //
-// Everything else describes the present mesh and is unchanged: hosts, drains, join tokens, keys, the values of
-// existing secrets, existing certificates, leases, remembered requests, the signing policy, signatures, image_root
-// and the names of images.
+// A restore does not touch hosts, drains, join tokens, keys, leases or idempotency keys. Existing secrets and certificates
+// keep their current values. The signing policy, signatures, image_root and image names also stay as they are.
 type Restore struct {
 	MeshID     string      `json:"mesh_id"`
-	Era        uint64      `json:"era"`      // the mesh's era when the snapshot was saved
+	Era        uint64      `json:"era"`      // the mesh's restore counter when the snapshot was saved
 	Revision   uint64      `json:"revision"` // the mesh's revision when the snapshot was saved
 	Apps       []App       `json:"apps"`
 	Placements []Placement `json:"placements,omitempty"`
-	Reflexes   []Reflex    `json:"reflexes,omitempty"` // the reflexes that are declared outside of apps
+	Reflexes   []Reflex    `json:"reflexes,omitempty"` // top-level self-healing rules; the rules of an app are in its spec
 	Senses     []Sense     `json:"senses,omitempty"`
-	Stages     []Stage     `json:"stages,omitempty"`  // the staged rollouts of reflexes
+	Stages     []Stage     `json:"stages,omitempty"`  // progress of the rules that are being rolled out to hosts gradually
 	Secrets    []Secret    `json:"secrets,omitempty"` // the secrets to restore, as selected by WithSecrets
 	Programs   []Program   `json:"programs,omitempty"`
 	Differs    Differs     `json:"differs,omitempty"`
@@ -48,8 +47,8 @@ func (s *State) Restoration() Restore {
 	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.FormerMeshes()}
 }
 
-// Trimmed returns c without the placements of apps that exist in the present state, which Apply would ignore. It also omits
-// a placement whose copy still runs on another host.
+// Trimmed removes from a restore command the placements that must not be restored. Apps that still exist keep their current
+// placements, so their saved ones are dropped. So is the placement of any copy that is still running on a different host.
 func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	elsewhere := func(p Placement) bool {
 		for name, o := range obs.Hosts { // order does not matter
@@ -73,9 +72,9 @@ func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	return c
 }
 
-// Into adapts c for a restore into a mesh other than the one that saved the snapshot. It omits all placements, because their
-// hosts do not exist there. A copy with data keeps its Home record, marked as foreign, and waits as if its host had been
-// removed. For the same mesh, Into returns c unchanged.
+// Into prepares a snapshot of one mesh for being restored into another. It drops all placements, because their hosts do not
+// exist here. A copy that had data is marked as waiting for that data, as if its host had been removed. A snapshot of the
+// same mesh is returned unchanged.
 func (c Restore) Into(present *State) Restore {
 	if c.MeshID == present.meshID {
 		return c
@@ -202,7 +201,7 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	ed.addFormerMeshes(c.FormerMeshes)
 
 	ed.state.era = max(ed.state.era, c.Era) + 1
-	ed.tx.markAllHostsChanged() // assignments include the era
+	ed.tx.markAllHostsChanged() // every host must learn that a restore has happened
 	return nil
 }
 
@@ -254,7 +253,7 @@ func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 // restoreDeleted restores a deleted app with its versions.
 func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	if r := ed.state.images.checkRestorable(saved.Spec.Name, saved.Versions[saved.Stable].Run); r != nil {
-		return r // checked because a failed rollout would return to the stable version
+		return r // the stable version must obey image_root too, since a failed rollout returns to it
 	}
 	if r := ed.declareSavedApp(saved); r != nil {
 		return r
@@ -284,8 +283,8 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	return nil
 }
 
-// declareSavedApp stores a specification like an apply. It requires no signature, because the package
-// was admitted before.
+// declareSavedApp stores an app from a snapshot as if a user had applied it. It skips the signature check, because the mesh
+// accepted the app's package once before.
 func (ed *restorer) declareSavedApp(saved App) *Rejected {
 	c := PutIntents{Intents: intent.Intents{Apps: []intent.App{saved.Spec}}, Set: saved.Set, Versions: map[string]string{saved.Spec.Name: saved.Version}}
 	if r := checkPutIntents(c); r != nil {
@@ -294,8 +293,8 @@ func (ed *restorer) declareSavedApp(saved App) *Rejected {
 	return ed.apps.storeApps(c)
 }
 
-// restorePlacements places the copies of restored apps on their former hosts. The next
-// decision places those that no longer fit there.
+// restorePlacements puts the copies of recreated apps back on their former hosts. Copies that cannot go there are left for
+// the planner to place.
 func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bool) {
 	groups := ed.state.findGroups() // grouped apps are skipped, because the rest of their group may have moved
 	for _, p := range saved {
@@ -319,7 +318,8 @@ func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bo
 		before := ed.state.copies
 		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports})
 		if ed.placements.checkCountsAndPorts(before, []Placement{p}) != nil {
-			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = was.copies, was.copiesByHost, was.orphans // undo the placement; the change marks that remain cause only a needless notification
+			// Undo the placement. The host stays flagged as changed, which only costs it a redundant update.
+			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = was.copies, was.copiesByHost, was.orphans
 			continue
 		}
 		ed.homes.recordDataHost(p, nil)

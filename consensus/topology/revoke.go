@@ -5,8 +5,9 @@ import "github.com/ganglion-mesh/ganglion/internal/lib/radix"
 // MaxRevoked is the number of most recently removed hosts that the state remembers.
 const MaxRevoked = 1000
 
-// Revocation records that a host identity was removed from the mesh. The list of hosts alone cannot distinguish a
-// removed host from one that joined after a restored snapshot was saved, and only a removed host must delete its files.
+// Revocation is a tombstone for a host that was removed from the mesh. It tells that host to delete its files. Being absent
+// from the host list is not enough for that, because a state restored from an old snapshot also lacks the hosts that joined
+// later.
 type Revocation struct {
 	ID    string `json:"id"`    // the host's id from its enrolment; this id can never be enrolled again
 	Name  string `json:"name"`  // a new host may have reused the name
@@ -16,8 +17,8 @@ type Revocation struct {
 	Worker bool `json:"worker,omitempty"`
 	// Unproved lists the cleanup items, such as "files", that could not be verified when the host was removed.
 	Unproved []string `json:"unproved,omitempty"`
-	// Secrets names the secrets with a value that the host could read, and that was still kept
-	// when the host was removed.
+	// Secrets names the secrets that should be rotated, because the removed host could read them. Only values that the mesh
+	// still stored at the time of the removal count.
 	Secrets []string `json:"secrets,omitempty"`
 }
 

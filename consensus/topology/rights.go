@@ -24,8 +24,8 @@ type Rights struct {
 	Can  Can      `json:"can"`
 	Apps []string `json:"apps,omitempty"` // exact app names, sorted; if Apps and Set are empty, the whole mesh is covered
 	Set  string   `json:"set,omitempty"`  // a set of apps that the rights cover; RightsOf expands it into Apps
-	// Confined takes every app with extra access to hosts (a HostRight) out of the token's rights. The token cannot
-	// declare such an app either.
+	// Confined keeps the token's holder from gaining control of hosts. The token can neither create nor access apps with
+	// privileged settings, such as host mounts.
 	Confined bool `json:"confined,omitempty"`
 }
 
@@ -33,11 +33,12 @@ type Rights struct {
 // empty list as the whole mesh.
 const noApp = "none/"
 
-// RightsOf returns the rights of an operator's token with the apps that they cover now.
+// RightsOf returns the effective permissions of an operator's token. If the token is limited to a project, that is expanded
+// into the project's current apps.
 func RightsOf(s *State, t PutToken) Rights { return t.terms().Rights.In(s) }
 
-// In returns the rights with Apps set to the apps that they cover in state s. If they cover none, Apps holds a
-// placeholder with a slash, which is not an app name.
+// In resolves the permissions to an explicit list of the apps that they currently cover. An empty list would mean "all
+// apps". So if no app is covered, the list holds one dummy entry that cannot match any app.
 func (r Rights) In(s *State) Rights {
 	if !r.Scoped() {
 		return r
@@ -50,7 +51,7 @@ func (r Rights) In(s *State) Rights {
 	return r
 }
 
-// listedApps returns the apps that the rights list, and the apps of their set.
+// listedApps returns the apps in the token's scope: those named explicitly, plus all apps of the project named in r.Set.
 func (r Rights) listedApps(s *State) []string {
 	apps := slices.Clone(r.Apps)
 	if r.Set != "" {
@@ -63,8 +64,9 @@ func (r Rights) listedApps(s *State) []string {
 	return apps
 }
 
-// Withheld returns the apps that confined rights exclude, each with the field that causes the exclusion. Anyone who
-// deploys such an app, or runs a command in it, would gain the app's access to hosts.
+// Withheld returns the apps that are in a confined token's scope, but are off limits because they are privileged. It maps
+// each app's name to the privileged setting. Anyone who can deploy such an app, or run a command in it, gains its access to
+// the host.
 func (r Rights) Withheld(s *State) (causes map[string]string) {
 	if !r.Confined {
 		return nil
@@ -74,7 +76,7 @@ func (r Rights) Withheld(s *State) (causes map[string]string) {
 		a, _ := s.App(name)
 		for _, version := range runnableVersions(s, a) {
 			if spec, kept := a.Versions[version]; kept {
-				spec.Name, spec.Reflexes = name, a.Spec.Reflexes // reflexes belong to no version
+				spec.Name, spec.Reflexes = name, a.Spec.Reflexes // reflex rules are not versioned, so check the app's current ones
 				if right, has := HostRightOf(s, spec, nil); has {
 					causes[name] = cmp.Or(causes[name], right.String())
 				}
@@ -92,13 +94,14 @@ func (r Rights) Allows(need Can) bool {
 // Scoped reports whether the rights cover only some apps.
 func (r Rights) Scoped() bool { return len(r.Apps) > 0 || r.Set != "" }
 
-// Covers reports whether the rights apply to an app. Rights for a set must first be resolved with In.
+// Covers reports whether the permissions apply to an app. It looks only at the list of app names. For a token that is
+// limited to a project, call Rights.In first to fill that list.
 func (r Rights) Covers(app string) bool {
 	return r.Can != "" && (!r.Scoped() || app != noApp && slices.Contains(r.Apps, app))
 }
 
-// Includes reports whether r covers every app that other covers. Both must be as stored in a token, not resolved with
-// In.
+// Includes reports whether these permissions cover every app that the other ones cover. Pass both exactly as they are stored
+// in their tokens, without expanding projects into apps.
 func (r Rights) Includes(other Rights) bool {
 	if !r.Scoped() {
 		return true

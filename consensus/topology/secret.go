@@ -30,8 +30,8 @@ type Secret struct {
 	// Values holds the current version, every version that a copy runs with or could be rolled back to, and the retired
 	// versions. It is ordered by version.
 	Values []SecretValue `json:"values"`
-	// Set names the set of declarations that the secret was applied with, if any; see Owner. While nothing uses such a
-	// secret, Until is the time after which it is deleted, in Unix seconds.
+	// Set is the project whose apply created this secret, if any. Such a secret is garbage-collected: once nothing uses it,
+	// the Until field holds its expiry time in Unix seconds.
 	Set   string `json:"set,omitempty"`
 	Until int64  `json:"until,omitempty"`
 }
@@ -69,7 +69,7 @@ func (r SecretRef) compare(o SecretRef) int {
 	return cmp.Or(cmp.Compare(r.Name, o.Name), cmp.Compare(r.Version, o.Version), cmp.Compare(r.ID, o.ID))
 }
 
-// Value returns a kept version.
+// Value returns the given version of the secret, if it is still stored.
 func (secret Secret) Value(version int) (SecretValue, bool) {
 	i := slices.IndexFunc(secret.Values, func(v SecretValue) bool { return v.Version == version })
 	if i < 0 {
@@ -86,8 +86,8 @@ func (secret Secret) describeCurrent() string {
 	return SecretRef{Name: secret.Name, Version: secret.Current}.String()
 }
 
-// Previous returns the version to which the secret would be rolled back, or 0. That is the highest other version in
-// use, or else the most recently retired version below the current one.
+// Previous returns the version that rolling back the secret would select, or 0 if there is none. It prefers the newest
+// non-current version that an app still uses. Failing that, it picks the older version that was in use most recently.
 func (secret Secret) Previous() int {
 	var last SecretValue
 	for _, v := range slices.Backward(secret.Values) {
@@ -133,7 +133,7 @@ func SecretsOf(s *State) Secrets { return s.secrets }
 // Len returns the number of secrets.
 func (secrets Secrets) Len() int { return secrets.tree.Len() }
 
-// All returns the secrets by name.
+// All returns all secrets, sorted by name.
 func (secrets Secrets) All() []Secret { return listValues(secrets.tree) }
 
 // OfUsers returns the users' secrets sorted by name, without those that the mesh keeps for itself.
@@ -144,13 +144,13 @@ func (secrets Secrets) OfUsers() []Secret {
 // Get returns a secret by name.
 func (secrets Secrets) Get(name string) (Secret, bool) { return lookupValue(secrets.tree, name) }
 
-// Value returns a kept version of a secret.
+// Value returns the given version of the named secret, if it is still stored.
 func (secrets Secrets) Value(name string, version int) (SecretValue, bool) {
 	secret, _ := secrets.Get(name)
 	return secret.Value(version)
 }
 
-// Keys returns the sorted ids of the wrapping keys that are needed to decrypt the values that are not retired.
+// Keys returns the sorted ids of the master keys needed to decrypt the secrets. Old versions that nothing uses are ignored.
 func (secrets Secrets) Keys() (ids []string) {
 	for secret := range radix.Values(secrets.tree) {
 		for _, v := range secret.Values {
@@ -215,7 +215,7 @@ func withSecretVersions(spec intent.App, versionFor func(name string, version in
 // checkVersionsExist rejects an app that uses a secret that does not exist, or a version that is retired or deleted.
 func (secrets Secrets) checkVersionsExist(spec intent.App) *Rejected {
 	for _, name := range sortedKeys(spec.Secrets) {
-		if spec.Secrets[name].Certificate != "" { // not checked: NextPairRollout corrects an outdated certificate version later
+		if spec.Secrets[name].Certificate != "" { // skip TLS certificates: the leader later updates apps that pin an outdated one
 			continue
 		}
 		secret, ok := secrets.Get(name)
@@ -229,8 +229,8 @@ func (secrets Secrets) checkVersionsExist(spec intent.App) *Rejected {
 	return nil
 }
 
-// namesReadableBy returns the names of the secrets that are exposed to a host: it has had access to a value that is still
-// current or in use.
+// namesReadableBy returns the names of the secrets that would be compromised along with a host. A secret counts if the host
+// could ever read one of its versions, and that version is still current or in use.
 func (secrets Secrets) namesReadableBy(h Host) (names []string) {
 	for secret := range radix.Values(secrets.tree) {
 		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool {
@@ -335,8 +335,8 @@ func SecretUses(s *State) map[string][]SecretUse {
 	return uses
 }
 
-// versionsToScanForSecrets returns the versions of an app that can run without a user's rollback. It returns
-// nil for an app that has no version with secrets.
+// versionsToScanForSecrets returns the app versions whose secrets must stay available, because they run now or may be
+// started automatically. As a shortcut, it returns nil if the app uses no secrets at all.
 func versionsToScanForSecrets(s *State, a App) []string {
 	if !anyVersionUsesSecrets(a.Versions) {
 		return nil

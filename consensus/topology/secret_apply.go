@@ -11,13 +11,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// PutSecret makes a version of a secret the current one, and begins its rollout in Apps.
+// PutSecret is the command that sets a secret's current value. It also starts a rollout of each listed app, so that the app
+// gets that value.
 type PutSecret struct {
 	Name string `json:"name"`
-	// Value is the new version. If its ID is empty, the command selects the kept version Value.Version instead.
+	// Value is the new encrypted value. To go back to a version that is already stored, set only its version number and
+	// leave the ID empty.
 	Value SecretValue `json:"value"`
-	// Apps maps each app that gets the value to the name of its resulting version. Expect is as
-	// in PutIntents. NewPutSecret fills both.
+	// Apps lists the apps to update: it maps each app's name to the version that the app will have with the new secret. The
+	// Expect map holds their last modification indexes, for optimistic locking. NewPutSecret fills in both.
 	Apps   map[string]string `json:"apps,omitempty"`
 	Expect map[string]uint64 `json:"expect,omitempty"`
 }
@@ -53,7 +55,8 @@ func (c PutSecret) Changes(s *State) []intent.Change {
 	return Changes(s, put)
 }
 
-// changedFields returns the changed field of each app, for events.
+// changedFields describes the update for the event log. For every affected app, the one changed field is
+// "secrets.NAME.version".
 func (c PutSecret) changedFields() Differs {
 	out := Differs{}
 	for app := range c.Apps { // order does not matter
@@ -67,7 +70,8 @@ type DeleteSecret struct {
 	Name string `json:"name"`
 }
 
-// ShareSecrets records that a host runs a Raft server, and so gets the wrapping keys.
+// ShareSecrets is the command that records that a host gets the master keys, and so can decrypt all secrets. Every Raft
+// server needs those keys, because it may become the leader.
 type ShareSecrets struct {
 	Host string `json:"host"`
 }
@@ -193,9 +197,9 @@ func (ed *secretEditor) markHostHasWrappingKey(c ShareSecrets) *Rejected {
 	return nil
 }
 
-// retireUnusedValues retires the secret values that are neither current nor in use, and deletes the expired ones. If
-// the size limit is exceeded, it also deletes the retired values that users have set, because users can set those
-// again.
+// retireUnusedValues garbage-collects old versions of secrets in two steps. A version that is neither current nor in use is
+// first "retired": it gets an expiry time a week ahead. It is deleted once that time has passed. If secret storage is over
+// its size limit, retired user-supplied values are deleted early, since users can supply them again.
 func (ed *secretEditor) retireUnusedValues() {
 	if len(ed.tx.changedApps) == 0 && !ed.tx.secretsChanged {
 		return
@@ -239,9 +243,9 @@ func (secrets Secrets) ciphertextBytes() (n int) {
 	return n
 }
 
-// replaceRetiredValues returns a version of an app in which each deleted or retired secret value is replaced by the
-// value now in use, and reports whether it replaced any. An old value would not work, because the services that check
-// it are not rolled back with the app.
+// replaceRetiredValues prepares an old app version for a rollback, by swapping its obsolete secret values for the ones now
+// in use. It also reports whether it changed anything. An old database password, for example, would not work, because the
+// database is not rolled back with the app.
 func (secrets Secrets) replaceRetiredValues(a App, version string) (spec intent.App, replaced bool) {
 	spec = withSecretVersions(a.Versions[version], func(name string, version int) int {
 		if secrets.isCurrentOrInUse(name, version) {
@@ -270,7 +274,8 @@ func (secrets Secrets) versionInUse(a App, name string) int {
 	return cmp.Or(version, secrets.versionForNextApply(name))
 }
 
-// withRollbackVersionName sets Rollback.As if the target version uses secret values that are retired or deleted.
+// withRollbackVersionName handles a rollback to a version whose secret values are obsolete. Such a rollback creates a new
+// version with the present values. This function computes that version's name and stores it in the command.
 func withRollbackVersionName(s *State, c Rollback) Rollback {
 	a, _ := s.App(c.App)
 	if spec, replaced := s.secrets.replaceRetiredValues(a, cmp.Or(c.To, a.Earlier())); replaced {
@@ -279,9 +284,9 @@ func withRollbackVersionName(s *State, c Rollback) Rollback {
 	return c
 }
 
-// resolveRollbackVersion returns the app and the version that a rollback should use. That is normally the requested version,
-// "to". If it uses retired or deleted secret values, the result is instead a new version with the app's current values,
-// whose name is given by "as".
+// resolveRollbackVersion returns the name of the version that a rollback will really run, which is normally the requested
+// one. If that one uses obsolete secret values, a variant with the current values is used instead. The variant is added to
+// the returned app under substituteVersion.
 func (secrets Secrets) resolveRollbackVersion(a App, to, as string) (App, string, *Rejected) {
 	spec, replaced := secrets.replaceRetiredValues(a, to)
 	if !replaced {

@@ -10,11 +10,11 @@ import (
 // the value, it returns the value without Key and Sealed.
 type Reseal func(name string, saved SecretValue) SecretValue
 
-// WithSecrets returns c with only the secrets that the present state lacks or cannot decrypt, and the names of those that
-// cannot be recovered. readable reports whether the mesh has the key of a value.
+// WithSecrets decides which of a snapshot's secrets to restore: those that the running mesh lacks or cannot decrypt. It
+// returns the command with just these secrets, and the names of any that cannot be recovered from the snapshot either.
 //
-// A secret that the present mesh can decrypt keeps its value, because the services that check it are not rolled back with
-// the snapshot. The saved apps are changed to use that value.
+// Every other secret keeps its current value, and the restored apps are pointed at that value. An old password would not
+// work, because the database that accepts it is not rolled back with the snapshot.
 func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, reseal Reseal) (_ Restore, lost []string) {
 	saved, restored := c.Secrets, map[string]bool{}
 	c.Secrets = nil

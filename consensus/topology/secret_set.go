@@ -8,7 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// This file handles the secrets that are sent as part of an apply. They belong to the apply's set.
+// This file handles secrets that are sent along with "ganglion apply", rather than set by hand. Such a secret is owned by
+// the project that was applied.
 
 // Owner returns the set of declarations that the secret belongs to; applying that set may change the secret. The result is
 // empty if a user has set the current value by hand.
@@ -44,8 +45,9 @@ func secretChanges(s *State, put PutIntents) (list []intent.Change) {
 	return list
 }
 
-// storeAppliedSecrets stores the secrets that an apply carries. It never replaces a value that a user has set by hand.
-// If the apply carries that same value and the secret belonged to its set before, the set owns the secret again.
+// storeAppliedSecrets stores the secrets that are sent along with an apply. It never overwrites a value that a user has set
+// by hand. If the project that created the secret later sends that same value, the project may manage the secret again from
+// then on.
 func (ed *secretEditor) storeAppliedSecrets(c PutIntents) *Rejected {
 	for _, name := range sortedKeys(c.Secrets) {
 		x, exists := ed.state.secrets.Get(name)
@@ -78,8 +80,8 @@ func MeshUses(s *State, secret string) bool {
 	return len(TargetsUsing(s, secret))+len(NotifiesUsing(s, secret)) > 0 || HookUses(s, secret)
 }
 
-// deleteUnusedAppliedSecrets deletes the secrets that were applied with a set of apps and have been unused for retiredSeconds.
-// They are kept that long because the data of a deleted app may still need them.
+// deleteUnusedAppliedSecrets garbage-collects the secrets that came with an apply, as opposed to being set by hand. A secret
+// is deleted after a week without use. The delay exists because the retained data of a deleted app may still need it.
 func (ed *secretEditor) deleteUnusedAppliedSecrets(now int64, uses func() map[string][]SecretUse) {
 	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x

@@ -5,10 +5,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// MaxSenses limits the user-defined senses of a mesh. Every host holds them all.
+// MaxSenses limits how many custom sensors ("sense" blocks) a mesh may have. Every host gets all of them.
 const MaxSenses = 100
 
-// Sense is the stored form of a user-defined sense: a source of variables for the conditions of reflexes.
+// Sense is the stored form of a user-defined sensor. A sensor takes measurements on a host, which self-healing rules can
+// then use in their conditions.
 type Sense struct {
 	Spec     intent.Sense `json:"spec"`
 	Set      string       `json:"set,omitempty"`
@@ -16,21 +17,21 @@ type Sense struct {
 	Modified uint64       `json:"modified"` // index of the last change of Spec or Set
 }
 
-// DeleteSense removes a sense.
+// DeleteSense is the command that removes a user-defined sensor.
 type DeleteSense struct {
 	Name string `json:"name"`
 }
 
-// SenseKey returns the key of a sense in PutIntents.Expect.
+// SenseKey returns the key of a sensor's declaration, for the optimistic locking in PutIntents.Expect.
 func SenseKey(name string) string { return "sense/" + name }
 
-// Senses returns all senses, by name.
+// Senses returns all user-defined sensors, sorted by name.
 func (s *State) Senses() []Sense { return listValues(s.senses) }
 
-// Sense returns a sense by its name.
+// Sense returns the user-defined sensor with the given name.
 func (s *State) Sense(name string) (Sense, bool) { return lookupValue(s.senses, name) }
 
-// senseSpecs returns the specifications of the senses. Every host gets all of them.
+// senseSpecs returns the specs of all user-defined sensors, which are sent to every host.
 func senseSpecs(senses radix.Tree[*Sense]) []intent.Sense {
 	var list []intent.Sense
 	for x := range radix.Values(senses) {
@@ -39,14 +40,14 @@ func senseSpecs(senses radix.Tree[*Sense]) []intent.Sense {
 	return list
 }
 
-// senseEditor stores and removes declared senses.
+// senseEditor stores and removes user-defined sensors.
 type senseEditor struct {
 	state *State
 	tx    *txn
 }
 
-// store stores the already validated senses of a PutIntents command. With c.Prune it also deletes the senses of c.Set that
-// the command does not name.
+// store saves the sensors of an apply, which must be validated already. With pruning, it also deletes those that the same
+// project declared earlier and now omits.
 func (ed *senseEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}
 	for _, spec := range c.Intents.Senses {
@@ -74,7 +75,7 @@ func checkSenses(list []intent.Sense) *Rejected {
 	return checkNames(intent.ChangeSense, list, func(x intent.Sense) string { return x.Name })
 }
 
-// put stores one sense. Applying the same sense again changes nothing.
+// put creates or updates one sensor. An unchanged sensor is a no-op.
 func (ed *senseEditor) put(spec intent.Sense, set string) {
 	next := Sense{Spec: spec, Set: set, Created: ed.tx.index, Modified: ed.tx.index}
 	old, ok := ed.state.senses.Get([]byte(spec.Name))
@@ -89,7 +90,7 @@ func (ed *senseEditor) put(spec intent.Sense, set string) {
 		return
 	}
 	ed.state.senses, ed.tx.changed = insert(ed.state.senses, spec.Name, &next), true
-	if !same { // hosts need no update if the sense only moved to another set of declarations
+	if !same { // hosts need no update if only the sensor's owning project has changed
 		ed.tx.markAllHostsChanged()
 	}
 }
@@ -107,7 +108,7 @@ func (ed *senseEditor) drop(name string) {
 	ed.tx.markAllHostsChanged()
 }
 
-// restore replaces the senses with those of a snapshot.
+// restore replaces all user-defined sensors with those of a snapshot.
 func (ed *senseEditor) restore(saved []Sense) *Rejected {
 	var specs []intent.Sense
 	named := map[string]bool{}

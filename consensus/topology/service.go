@@ -13,17 +13,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// ServiceLevel is the level of the mesh from which apps have service addresses.
+// ServiceLevel is the feature level that introduced service addresses, the stable virtual IPs of apps.
 const ServiceLevel = 2
 
-// Service is the fixed address of an app with ports or with its own network. It outlives the app,
-// so that an app that is deleted and declared again has the address that running copies of other
-// apps know. A copy may have a Service too; see PeerService.
+// Service is the stable virtual IP of an app, like a ClusterIP in Kubernetes. Every app with ports or with its own network
+// has one. The record stays after the app is deleted, so a recreated app gets the same IP and its clients keep working. A
+// single copy can have such an IP too; see PeerService.
 type Service struct {
 	App  string `json:"app"`
 	Slot int    `json:"slot"` // offset of the address in the service range, from 1
-	// Ports has one entry for each declared port, followed by former names and numbers.
-	// Running copies of other apps may still use those.
+	// Ports lists the app's current ports first. After them come ports that have since been renamed, renumbered or removed,
+	// because running clients may still connect to those.
 	Ports []ServicePort `json:"ports"`
 }
 
@@ -32,13 +32,13 @@ type ServicePort struct {
 	Name     string `json:"name"`
 	Number   int    `json:"number"`
 	Protocol string `json:"protocol,omitempty"` // the transport protocol, as declared in intent.Port
-	Former   bool   `json:"former,omitempty"`   // the app no longer declares this name at this number
+	Former   bool   `json:"former,omitempty"`   // whether this is an obsolete entry, kept for clients that still use it
 
 	Publish netip.AddrPort `json:"publish,omitzero"` // the host address and port at which the port is published, if any
 	Count   int            `json:"count,omitempty"`  // number of consecutive ports that are published; see intent.Port.Count
 	Local   bool           `json:"local,omitempty"`  // whether only hosts that run a copy answer on the published port
 
-	Selected bool `json:"selected,omitempty"` // whether a check selects which copies get this port's connections
+	Selected bool `json:"selected,omitempty"` // whether only copies that pass a role check, such as a primary, get the traffic
 }
 
 // Port returns the service port in the form of a declaration.
@@ -60,7 +60,7 @@ type Services struct {
 // Services returns the service addresses.
 func (s *State) Services() Services { return Services{s.services, s.serviceRange, s.meshID} }
 
-// Of returns the service of an app, which may have been deleted since.
+// Of returns the service address record of an app. The record may exist even if the app has been deleted.
 func (s Services) Of(app string) (Service, bool) { return lookupValue(s.byApp, app) }
 
 // Len returns the number of services, those of deleted apps included.
@@ -72,8 +72,8 @@ type serviceEditor struct {
 	tx    *txn
 }
 
-// updateServices updates the service addresses of the apps that the command has changed. If the command has raised the
-// mesh to ServiceLevel, it updates those of all apps.
+// updateServices brings the service addresses of the changed apps up to date. When an upgraded mesh first enables service
+// addresses, it covers all apps.
 func (ed *serviceEditor) updateServices(before *State) *Rejected {
 	if ed.state.level < ServiceLevel {
 		return nil
@@ -112,8 +112,8 @@ func (ed *serviceEditor) releasePublishedPorts(app string) {
 	ed.state.services = insert(ed.state.services, app, &x)
 }
 
-// hasService reports whether an app needs a service address. With its own network, the address
-// leads to every port of a copy, declared or not.
+// hasService reports whether an app needs a service address. An app in its own network namespace needs one even if it
+// declares no ports, because the address then forwards all ports.
 func hasService(spec intent.App) bool { return len(spec.Ports) > 0 || spec.Run.OwnNetwork() }
 
 func (ed *serviceEditor) update(spec intent.App) *Rejected {
@@ -127,7 +127,7 @@ func (ed *serviceEditor) update(spec intent.App) *Rejected {
 	return ed.updateCopyServices(spec)
 }
 
-// put stores the service of an app or of one of its copies, and allocates a slot if the service is new.
+// put stores the service of an app or of one of its copies. A new service is allocated an IP address.
 func (ed *serviceEditor) put(app string, next Service) *Rejected {
 	old, ok := ed.state.Services().Of(next.App)
 	if next.Slot = old.Slot; ok && slices.Equal(next.Ports, old.Ports) {
@@ -146,7 +146,7 @@ func (ed *serviceEditor) put(app string, next Service) *Rejected {
 // app to which no app refers. It returns 0 if there is none.
 func (ed *serviceEditor) takeAddressSlot() int {
 	if n := ed.state.services.Len(); n < serviceAddressCount(ed.state.Services().Range()) {
-		return n + 1 // slots have no gaps
+		return n + 1 // addresses are allocated consecutively, so the next one is free
 	}
 	needed := ed.neededServices()
 	for x := range radix.Values(ed.state.services) {
@@ -217,10 +217,10 @@ const (
 // wellKnownPorts maps port names to their default service numbers. It is never modified.
 var wellKnownPorts = map[string]int{"http": 80, "https": 443}
 
-// servicePorts returns the ports of an app's service, given the previous ones. The rules are
-// tried in order over all ports, so a stronger claim to a number wins: the declared service
-// number, the static port, 80 or 443 by name, the previous number, and last the dynamic port
-// that copy 0 gets on a host with the default range.
+// servicePorts chooses the port numbers that clients use at an app's service address. Each port gets the first of these that
+// is free: its declared service number, its static port, 80 or 443 if it is named http or https, or the number that it had
+// before. Each option is tried for all ports before the next, so explicit numbers win conflicts. The fallback is a hashed
+// number, the same that copy 0 gets by default as its dynamic port.
 func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	var out []ServicePort
 	placed, declared := map[string]bool{}, spec.EffectivePorts()
@@ -228,7 +228,8 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 		d := declared[name]
 		p := ServicePort{Name: name, Number: number, Protocol: d.Protocol, Publish: d.Published(), Count: d.Count, Local: d.Local}
 		p.Selected = slices.Contains(spec.SelectedPorts(), name)
-		taken := func(o ServicePort) bool { // two ports with one static number lead to the same socket
+		// Two named ports may share a number if both declare it as their static port, since they are then the same socket.
+		taken := func(o ServicePort) bool {
 			return p.collidesWith(o) && (number != d.Static || number != declared[o.Name].Static)
 		}
 		if !placed[name] && number > 0 && number <= 65535 && !slices.ContainsFunc(out, taken) {
@@ -266,9 +267,9 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	return out
 }
 
-// OwnPorts returns the ports of a copy that does not use its host's network. They are the same
-// for all copies of a version, and a port without a static number gets the one that the service
-// address would choose for it.
+// OwnPorts returns the port numbers that a copy listens on inside its own network namespace. They are the same for all
+// copies of a version. A port without a static number gets one derived from a hash of the app's and the port's name, just as
+// service ports do.
 func OwnPorts(spec intent.App) map[string]int {
 	if len(spec.Ports) == 0 {
 		return nil
@@ -289,7 +290,8 @@ func OwnPorts(spec intent.App) map[string]int {
 	return ports
 }
 
-// servicePortNumber returns the latest service number of the named port, or 0.
+// servicePortNumber returns the number under which a named port is reachable at the service address, or 0. A current entry
+// takes precedence over obsolete ones.
 func servicePortNumber(ports []ServicePort, name string) int {
 	if i := slices.IndexFunc(ports, func(p ServicePort) bool { return p.Name == name }); i >= 0 {
 		return ports[i].Number

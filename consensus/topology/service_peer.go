@@ -92,11 +92,11 @@ func (s *State) peerStatus(spec intent.App) (peers []PeerStatus) {
 	return peers
 }
 
-// Selection is the set of ports for which a copy is selected; see intent.Check.Selects. It is a
-// string, so that observations stay comparable. The zero value is empty.
+// Selection lists the ports whose traffic a copy gets because it passes a role check, such as "is the primary"; see
+// intent.Check.Selects. The port names are joined into one string, so that structs containing it stay comparable.
 type Selection string
 
-// SelectionOf returns the Selection of some ports.
+// SelectionOf encodes a set of port names as one sorted, space-separated string.
 func SelectionOf(ports ...string) Selection {
 	if len(ports) == 0 {
 		return ""

@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// CheckDependencies rejects an apply if one of its apps depends on an app or port that would not be declared, or has a
-// duplicate service name. A dependency is a reference or an entry in "after". The proposer calls CheckDependencies; Apply
-// does not.
+// CheckDependencies validates new declarations against the rest of the mesh. Every app and port that they refer to, or list
+// in "after", must exist once they are applied. Service names must be unique too. The check runs before the command enters
+// the Raft log, and the state machine does not repeat it.
 func CheckDependencies(s *State, put PutIntents) *Rejected {
 	if r := checkServiceNamesUnique(s, put); r != nil {
 		return r
@@ -55,7 +55,8 @@ func Dangling(s *State, spec intent.App) (out []string) {
 	return out
 }
 
-// runningAppsWithReferences returns the apps that are not stopped and have a version with references.
+// runningAppsWithReferences returns the running apps that have another app's service address in their configuration, through
+// a placeholder such as ${app.db.port}.
 func runningAppsWithReferences(s *State) []string {
 	refers := map[string]bool{}
 	for e := range radix.Values(s.apps) {

@@ -15,8 +15,9 @@ func (c PutIntents) Prunes(set, app string) bool {
 	return c.Prune && c.Set != "" && set == c.Set && !slices.Contains(c.Keep, app)
 }
 
-// CheckTaking rejects an apply that would move declarations from another set into the given one. The proposer calls it.
-// Apply does not, because the logs of earlier releases contain such commands.
+// CheckTaking stops a project from overwriting declarations that belong to another project. It runs before the command
+// enters the Raft log. The state machine cannot enforce this, because it must still replay logs of older releases, which
+// allowed it.
 func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 	same := RepeatedHostBlocks(s, in)
 	for _, key := range KeysOf(in) {
@@ -27,8 +28,7 @@ func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 	return nil
 }
 
-// Taking returns the rejection for an apply that would take a declaration away from another set. key identifies the
-// declaration, owner is its current set, and set is the one being applied.
+// Taking builds the error for a project that tries to apply a declaration owned by another project.
 func Taking(set, owner, key string) *Rejected {
 	if name, ok := strings.CutPrefix(key, intent.ChangeHost+"/"); ok {
 		return reject(RejectConflict, "apply set %s: the set %s declares host %q differently; change the block there, or say --take to replace it and move it to %[1]s", Clip(set), owner, name)
@@ -65,8 +65,8 @@ func checkServiceNamesUnique(s *State, put PutIntents) *Rejected {
 	return nil
 }
 
-// stopUntilDataCopied stops the apps that wait for their first files. The planner places their copies anew, at
-// the version that has the volumes.
+// stopUntilDataCopied keeps the given apps stopped so that a client can upload their initial volume data. It also removes
+// their placements. The planner then places them again with the new spec, which makes the hosts create the volumes.
 func (ed *appEditor) stopUntilDataCopied(apps []string) {
 	for _, name := range apps {
 		e, _ := ed.state.apps.Get([]byte(name))
@@ -78,7 +78,7 @@ func (ed *appEditor) stopUntilDataCopied(apps []string) {
 	}
 }
 
-// unplaceAll removes the placements of an app. The records of where its data is stay.
+// unplaceAll removes all placements of an app. The mesh still remembers which hosts have the app's data.
 func (ed *appEditor) unplaceAll(app string) {
 	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, app)) {
 		ed.tx.unplace(p.Key())

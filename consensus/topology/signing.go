@@ -124,7 +124,7 @@ func (kr *keyring) hasSignedAll(key string, digests []string) bool {
 	})
 }
 
-// packageDigest returns the digest of the package that run names, or "" if it names none.
+// packageDigest returns the digest of the image or artifact that an app runs, or "" if it has neither.
 func packageDigest(run intent.Run) string {
 	if run.Image != "" || strings.HasPrefix(run.Artifact, "https://") {
 		return run.Digest
@@ -180,11 +180,11 @@ func (kr *keyring) withSignerOfVersion(a App, version string) map[string]string 
 	return signed
 }
 
-// signatureKey returns the tree key of a signature. It begins with the digest, so that entriesOfAppOrHost finds all
-// signatures of a package.
+// signatureKey returns the key under which a signature is stored. The package's digest comes first, so that a prefix scan
+// finds all signatures of one package.
 func signatureKey(digest, key string) []byte { return []byte(digest + "\x00" + key) }
 
-// signaturesFor returns the signatures that admitted the packages.
+// signaturesFor returns, for each signed package, the signature that was checked when its app was deployed.
 func (kr *keyring) signaturesFor(packages []Package) []Signature {
 	var list []Signature
 	for _, p := range packages {
@@ -198,9 +198,9 @@ func (kr *keyring) signaturesFor(packages []Package) []Signature {
 	return list
 }
 
-// Admission returns the signature that admitted an assigned package, or nil if none was
-// required when its app was declared. An error means that the package may not run. If
-// signatures are required, a package that the assignments do not name is refused.
+// Admission tells a host which signature to verify before it runs a package. The result is nil if the app was deployed while
+// signatures were optional. An error means that the package must not run. Either its signature is missing, or signatures are
+// required and no app on this host uses the package.
 func (s HostAssignments) Admission(digest string) (*Signature, error) {
 	named := false
 	for _, p := range s.Packages {

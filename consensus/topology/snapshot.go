@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// A snapshot consists of the magic string, the format version, the length of the body, the body, and a SHA-256 of all
-// these. The body is the image type, encoded as CBOR.
+// A snapshot consists of a magic string, the format version, the length of the body, the body, and a SHA-256 of all these.
+// The body is the state, encoded as CBOR.
 const (
 	snapshotMagic   = "GNGLTOPO"
 	snapshotVersion = 1
@@ -24,7 +24,8 @@ const (
 // snapshotCodec encodes and decodes snapshots. It is never modified.
 var snapshotCodec = newCodec(1 << 27)
 
-// image is the serialized form of a State. The features table refers to this type by its name.
+// image is the serialized form of a State. Strings in level_features.go contain this type's name, so update them if you
+// rename it.
 type image struct {
 	Revision   uint64                `json:"revision"`
 	Era        uint64                `json:"era"`

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// check verifies the invariants of s, which was built from im.
+// check verifies the invariants of a state that has just been built from this snapshot.
 func (im image) check(s *State) error {
 	if s.hosts.Len() != len(im.Hosts) || s.apps.Len() != len(im.Apps) || s.copies.Len() != len(im.Placements) ||
 		s.tokens.Len() != len(im.Tokens) || s.revoked.Len() != len(im.Revoked) || s.reflexes.Len() != len(im.Reflexes) || s.senses.Len() != len(im.Senses) || s.stages.Len() != len(im.Stages) || s.keyring.signatures.Len() != len(im.Signatures) || s.requestIDsByIndex.Len() != len(im.Requests) {
@@ -110,7 +110,7 @@ func (im image) checkLeases(s *State) error {
 	return nil
 }
 
-// checkOrphans verifies the invariants of orphans.
+// checkOrphans validates the snapshot's records of copies that were unassigned from a host but may still be running there.
 func (im image) checkOrphans(s *State) error {
 	if s.orphans.tree.Len() != len(im.Orphans) || len(im.Orphans) > MaxOrphans {
 		return errors.New("orphans are duplicated or too many")
@@ -146,7 +146,7 @@ func (im image) checkTransfers(s *State) error {
 	return nil
 }
 
-// checkStages verifies the invariants of stages.
+// checkStages validates the progress records of the reflex rules that are being rolled out in stages.
 func checkStages(s *State) error {
 	for _, st := range s.Stages() {
 		if _, ok := s.reflexByKey(st.Rule); !ok || st.Begun == 0 || st.Step < st.Begun || !slices.IsSorted(st.Hosts) {
@@ -156,7 +156,8 @@ func checkStages(s *State) error {
 	return nil
 }
 
-// checkServices verifies that the slots of the services are 1, 2, … within the range.
+// checkServices validates the snapshot's service IPs. They must fit into service_range, and be numbered 1, 2, 3 and so on
+// without gaps or duplicates.
 func (im image) checkServices(s *State) error {
 	prefix, err := ParseServiceRange(cmp.Or(im.ServiceRange, DefaultServiceRange))
 	if err != nil || prefix != s.Services().Range() || s.services.Len() != len(im.Services) || len(im.Services) > serviceAddressCount(prefix) {

@@ -9,11 +9,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Reach says on how many hosts a new reflex is in force during its staged rollout.
+// Reach is how far the gradual rollout of a self-healing rule (a reflex) has got: to one host, to some, or to all.
 type Reach string
 
-// The steps of a staged rollout. A new reflex is in force first on no host, then on one, then on some, and then on all
-// for a final trial. A reverted reflex is in force nowhere.
+// The steps in the gradual rollout of a rule. The rule is enabled on no host, then on one, then on some, then on all. It is
+// watched after each step, including the last. If it causes problems, it is reverted on all hosts.
 const (
 	ReachNone  Reach = ""
 	ReachHost  Reach = "host"
@@ -23,41 +23,42 @@ const (
 	ReachDone  Reach = "done" // ends the staged rollout; used only in a SetStage command
 )
 
-// maxStageActions limits how many actions a Stage records. No relevant action is dropped, because the action budget allows
-// fewer than this in the time for which they matter.
+// maxStageActions limits how many of a rule's actions are remembered during its rollout. Only recent actions are used to
+// judge the rule, and the mesh's rate limit keeps their number below this.
 const maxStageActions = 512
 
-// Stage tracks the staged rollout of a new or changed reflex with mesh-wide actions, until it is in force everywhere.
-// On the hosts that it has not reached, the new version only reports its actions, and Former is in force.
+// Stage tracks the canary-style rollout of a new or changed self-healing rule (a reflex). Only rules whose actions affect
+// other hosts are rolled out this way. Hosts that the rollout has not reached keep using the previous version, and run the
+// new one as a dry run.
 type Stage struct {
 	Rule  string   `json:"rule"`  // the reflex's name, in the format of RuleKey
-	Begun uint64   `json:"begun"` // the index of the declaration, which identifies the version
-	Step  uint64   `json:"step"`  // the index at which the stage got its current Reach
+	Begun uint64   `json:"begun"` // log index at which this version of the rule was applied; serves as its id
+	Step  uint64   `json:"step"`  // log index at which the rollout entered its current step
 	Reach Reach    `json:"reach,omitempty"`
-	Hosts []string `json:"hosts,omitempty"` // sorted hosts on which the new version is in force, during ReachHost and ReachPart
-	First string   `json:"first,omitempty"` // the host that was chosen first
+	Hosts []string `json:"hosts,omitempty"` // sorted hosts that use the new version, while it is not yet enabled on all
+	First string   `json:"first,omitempty"` // the canary: the first host on which the new version was enabled
 	Zone  string   `json:"zone,omitempty"`  // the zone that Hosts are in; empty if they are a sample of all hosts
-	Why   string   `json:"why,omitempty"`   // why the new version was reverted; set only with ReachTaken
+	Why   string   `json:"why,omitempty"`   // why the new version was reverted, if it was
 	// Former is the last version that was in force everywhere, or nil.
 	Former *intent.Reflex `json:"former,omitempty"`
-	Acts   []StageAct     `json:"acts,omitempty"` // the mesh-wide actions that the new version has taken, oldest first
+	Acts   []StageAct     `json:"acts,omitempty"` // mesh-wide actions that the new rule has triggered so far, oldest first
 }
 
-// StageAct is a mesh-wide action of a staged reflex.
+// StageAct records that a rule triggered a mesh-wide action, such as a drain, while the rule was still being rolled out.
 type StageAct struct {
 	Host  string `json:"host"`
 	Index uint64 `json:"index"`
 }
 
-// RuleRef identifies the version of the reflex that requests an action. Stage is Stage.Begun from the host's
-// assignments, or 0 if the reflex is not staged there.
+// RuleRef identifies the reflex rule that asks for an action. If the request comes from a version that is still being rolled
+// out, the Stage field holds that rollout's id. Otherwise it is 0.
 type RuleRef struct {
 	Rule  string `json:"rule"`
 	Stage uint64 `json:"stage,omitempty"`
 }
 
-// SetStage moves a staged reflex to another step. It is rejected if the current step is not
-// Expect.
+// SetStage is the command that advances, reverts or finishes the gradual rollout of a reflex rule. It is rejected if the
+// rollout has moved on since the proposer read it.
 type SetStage struct {
 	Rule   string   `json:"rule"`
 	Expect uint64   `json:"expect"` // the Stage.Step index that the proposer saw
@@ -68,7 +69,7 @@ type SetStage struct {
 	Why    string   `json:"why,omitempty"`
 }
 
-// RuleStage is one host's view of a staged reflex.
+// RuleStage tells one host which version of a self-healing rule to use while a new version is rolled out gradually.
 type RuleStage struct {
 	Rule    string         `json:"rule"`
 	Begun   uint64         `json:"begun"`
@@ -86,16 +87,16 @@ func RuleKey(app, reflex string) string {
 	return app + "/" + reflex
 }
 
-// Stages returns the reflexes that are staged, by name.
+// Stages returns the unfinished and the reverted rollouts of reflex rules, sorted by rule name.
 func (s *State) Stages() []Stage { return listValues(s.stages) }
 
-// Stage returns the stage of a reflex by its RuleKey. It returns false if the reflex is in
-// force everywhere or does not exist.
+// Stage returns the progress of a reflex rule's gradual rollout, given the rule's RuleKey. It returns false if the rule is
+// fully rolled out or does not exist.
 func (s *State) Stage(rule string) (Stage, bool) { return lookupValue(s.stages, rule) }
 
-// StageSteps returns Raft log indexes for each reflex that is being rolled out in stages: the index at which its current
-// stage began, and the index of each mesh-wide action that it has taken. The planner needs to know how long ago each of
-// these entries was applied; see Observations.Staged.
+// StageSteps returns the log indexes whose age the planner needs in order to pace the rollouts of rules. For each rollout,
+// these mark the start of its current step, and each mesh-wide action that the rule has triggered. The ages go into
+// Observations.Staged.
 func (s *State) StageSteps() (list []uint64) {
 	for st := range radix.Values(s.stages) {
 		list = append(list, st.Step)
@@ -118,7 +119,7 @@ func (st Stage) InForce(host string) bool {
 	return false
 }
 
-// String describes the progress of the stage.
+// String describes how far the rule's rollout has got, such as "stage 1 of 3: on host h1 alone".
 func (st Stage) String() string {
 	switch st.Reach {
 	case ReachHost:
@@ -136,11 +137,12 @@ func (st Stage) String() string {
 	return "stage 1 of 3: no host was chosen yet"
 }
 
-// Refuses returns why a version of a reflex may not take a mesh-wide action on a host, or "".
+// Refuses checks that a host acts on the right version of a rule while that rule is being rolled out. It returns why the
+// action must be denied, or "" if it is allowed.
 func (s *State) Refuses(ref RuleRef, host string) string {
 	st, staged := s.stages.Get([]byte(ref.Rule))
 	switch {
-	case !staged: // it is in force everywhere, or was never staged
+	case !staged: // the rule is not being rolled out, so every host may act on it
 		return ""
 	case ref.Stage == st.Begun:
 		if !st.InForce(host) {
@@ -153,7 +155,7 @@ func (s *State) Refuses(ref RuleRef, host string) string {
 	return ""
 }
 
-// reflexByKey returns a declared reflex by its RuleKey.
+// reflexByKey looks up a self-healing rule by its full name: "app/rule", or just "rule" for a top-level one.
 func (s *State) reflexByKey(key string) (intent.Reflex, bool) {
 	app, name, inApp := strings.Cut(key, "/")
 	if !inApp {
@@ -183,7 +185,7 @@ func reflexKeys(in intent.Intents) (keys []string) {
 	return keys
 }
 
-// reflexStageEditor begins, advances and ends the stages of reflexes.
+// reflexStageEditor starts, advances and ends the gradual rollouts of self-healing rules.
 type reflexStageEditor struct {
 	state *State
 	tx    *txn
@@ -201,13 +203,13 @@ func (ed *reflexStageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldRefle
 		former, had := old.reflexByKey(key)
 		st, staged := ed.state.stages.Get([]byte(key))
 		if had && sameEncoding(former, spec) && !(staged && st.Reach == ReachTaken) {
-			continue // an unchanged reflex keeps its stage
+			continue // the rule is unchanged, so leave any rollout of it as it is
 		}
 
 		next := Stage{Rule: key, Begun: ed.tx.index, Step: ed.tx.index}
 		switch {
 		case staged:
-			next.Former = st.Former // skip the version being replaced, which was never in force everywhere
+			next.Former = st.Former // the interrupted rollout never finished, so keep its fallback version
 		case had:
 			next.Former = &former
 		}
@@ -230,7 +232,7 @@ func (ed *reflexStageEditor) drop(rule string) {
 	ed.tx.markAllHostsChanged()
 }
 
-// dropObsoleteStages deletes the stages of removed reflexes.
+// dropObsoleteStages deletes the rollout records of rules that have been removed.
 func (ed *reflexStageEditor) dropObsoleteStages() {
 	for _, st := range ed.state.Stages() {
 		if _, ok := ed.state.reflexByKey(st.Rule); !ok {
@@ -269,7 +271,8 @@ func (ed *reflexStageEditor) advanceStage(c SetStage) *Rejected {
 	return nil
 }
 
-// recordAction checks an action against the stage of its reflex, and records it there.
+// recordAction checks that a host may act on this version of a rule. If that version is still being rolled out, the action
+// is added to the rollout's history.
 func (ed *reflexStageEditor) recordAction(ref RuleRef, host string) *Rejected {
 	if why := ed.state.Refuses(ref, host); why != "" {
 		return reject(RejectConflict, "act on host %s: %s", Clip(host), why)
@@ -284,8 +287,8 @@ func (ed *reflexStageEditor) recordAction(ref RuleRef, host string) *Rejected {
 	return nil
 }
 
-// restore replaces the stages with those of a backup. Unfinished stages start over, because
-// their results since the backup are unknown.
+// restore replaces the rollouts of rules with those of a snapshot. Unfinished rollouts start over, because it is unknown how
+// they went after the snapshot was taken.
 func (ed *reflexStageEditor) restore(saved []Stage) {
 	ed.state.stages = radix.Tree[*Stage]{}
 	for _, st := range saved {

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Bounds of the time that a stage of a reflex lasts.
+// The bounds and the default for how long a new rule is watched at each step of its gradual rollout.
 const (
 	MinReflexStage = time.Second
 	MaxReflexStage = 24 * time.Hour
@@ -16,14 +16,15 @@ const (
 	defaultReflexStage = 2 * time.Minute
 )
 
-// ReflexStage sets how long each stage of a new or changed reflex must pass without trouble.
-// The zero value is the default.
+// ReflexStage is the mesh setting for the gradual rollout of new or changed self-healing rules. It says how long a rule must
+// run without problems before it is enabled on more hosts. The zero value selects the default.
 type ReflexStage struct {
-	Off bool            `json:"off,omitempty"` // declared reflexes are in force everywhere at once
+	Off bool            `json:"off,omitempty"` // no gradual rollout: new rules take effect on all hosts at once
 	For intent.Duration `json:"for,omitempty"` // duration of each stage; 0 means the default
 }
 
-// SetReflexStage changes the mesh setting reflex_stage. The new value also applies to stages that are under way.
+// SetReflexStage is the command that sets how fast new self-healing rules are rolled out to the hosts. Users know the
+// setting as reflex_stage. A new value also applies to rollouts in progress.
 type SetReflexStage struct {
 	ReflexStage ReflexStage `json:"reflex_stage"`
 }

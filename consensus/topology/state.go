@@ -23,7 +23,7 @@ type State struct {
 	trust    Trust
 
 	rebalance      Rebalance
-	rebalanceMoves []uint64 // spent rebalance budget; see Rebalanced
+	rebalanceMoves []uint64 // log indexes of recent rebalancing moves, for their rate limit
 	lastThaw       Thaw
 
 	reflexStage ReflexStage
@@ -56,7 +56,7 @@ type State struct {
 	reflexes radix.Tree[*Reflex] // reflexes declared outside of apps, keyed by name
 	senses   radix.Tree[*Sense]  // by name
 
-	programs radix.Tree[*Program]      // live programs, keyed by the set of apps that each one owns
+	programs radix.Tree[*Program]      // user-written controllers, keyed by name
 	targets  radix.Tree[*BackupTarget] // by name
 
 	ingress *Ingress   // nil if none is declared; replaced, never changed
@@ -87,7 +87,7 @@ type AppEntry struct {
 	rules *compiledRules
 }
 
-// hostEntry is a Host with the index of its assignments.
+// hostEntry is a Host together with the Raft log index at which its assignments last changed.
 type hostEntry struct {
 	Host
 	assignmentsIndex uint64

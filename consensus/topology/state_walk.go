@@ -15,7 +15,8 @@ func (s *State) AppEntries() iter.Seq[*AppEntry] { return radix.Values(s.apps) }
 // AppEntry returns an app by name.
 func (s *State) AppEntry(name string) (*AppEntry, bool) { return s.apps.Get([]byte(name)) }
 
-// EachHost yields the enrolled hosts in name order, each with the index of its assignments.
+// EachHost yields the enrolled hosts in name order. The second value is the Raft log index at which the host's assignments
+// last changed.
 func (s *State) EachHost() iter.Seq2[*Host, uint64] {
 	return func(yield func(*Host, uint64) bool) {
 		for e := range radix.Values(s.hosts) {
@@ -36,10 +37,12 @@ func (s *State) EachPlacementOn(host string) iter.Seq[*Placement] {
 	return entriesOfAppOrHost(s.copiesByHost, host)
 }
 
-// EachOrphan yields all orphans by copy and host.
+// EachOrphan yields the copies that were unassigned from a host but may still be running there, sorted by copy and then by
+// host.
 func (s *State) EachOrphan() iter.Seq[*Orphan] { return radix.Values(s.orphans.tree) }
 
-// EachOrphanOf yields the orphans of an app by number and host.
+// EachOrphanOf yields the copies of one app that were unassigned from a host but may still be running there, sorted by
+// number and then by host.
 func (s *State) EachOrphanOf(app string) iter.Seq[*Orphan] {
 	return entriesOfAppOrHost(s.orphans.tree, app)
 }

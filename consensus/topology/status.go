@@ -51,7 +51,7 @@ type AppStatus struct {
 	FailedCopy string `json:"failed_copy,omitempty"`
 	WhyCopy    string `json:"why_copy,omitempty"`
 
-	// AwaitedJob is the job that must succeed before any copy gets Version.
+	// AwaitedJob names a job, such as a schema migration, that must succeed before the rollout of the new version can start.
 	AwaitedJob string `json:"awaited_job,omitempty"`
 	// Migrated is set while the version restored by a rollback fails too, possibly because the failed version
 	// (Rollout.Failed) has migrated the data.
@@ -61,10 +61,12 @@ type AppStatus struct {
 	Ahead []string `json:"ahead,omitempty"`
 	// Needs lists the apps that this one refers to or starts after.
 	Needs []string `json:"needs,omitempty"`
-	// OneHost names the host that runs all copies of the app, if there are several and rebalancing would spread them.
+	// OneHost warns that the app has several copies, but that they all run on the host named here. It is set only if
+	// rebalancing could spread them out.
 	OneHost string `json:"one_host,omitempty"`
 
-	// Quorum is set for an app with peers and update.min_ready.
+	// Quorum says how well a clustered app, such as etcd, would survive the loss of a host. It is set only if the app
+	// declares both peers = true and update.min_ready.
 	Quorum *QuorumStatus `json:"quorum,omitempty"`
 	// Peers is set if each copy of the app has its own service address (a port with peers = true).
 	Peers bool `json:"peers,omitempty"`
@@ -72,7 +74,7 @@ type AppStatus struct {
 	// Group is set if the app runs on one host with other apps.
 	Group *GroupStatus `json:"group,omitempty"`
 
-	// Live is set if a live program manages the app.
+	// Live is set if the app is managed by a user-written controller (a live program) rather than by hand.
 	Live *AppLive `json:"live,omitempty"`
 
 	// Service is the app's fixed address; nil for an app on the host's network without ports.
@@ -81,7 +83,8 @@ type AppStatus struct {
 	Routes []RouteStatus `json:"routes,omitempty"`
 	// Failing is set while most requests to a version fail at an ingress.
 	Failing *Failing `json:"failing,omitempty"`
-	// Served is set if most recent requests through an ingress have succeeded. Only the leader knows it.
+	// Served is true if the majority of the requests that an ingress has lately sent to the app have succeeded. Only the
+	// leader knows this.
 	Served bool `json:"-"`
 	// UnreachableFrom lists the hosts that cannot connect to any ready copy.
 	UnreachableFrom []string `json:"unreachable_from,omitempty"`
@@ -103,7 +106,8 @@ type AppStatus struct {
 	Stale bool `json:"stale,omitempty"`
 }
 
-// Failing counts the requests to a version since most of them began to fail.
+// Failing describes an ongoing outage, in which most requests to one version of an app fail. The counts cover the time since
+// the outage began.
 type Failing struct {
 	Version  string   `json:"version"`
 	Seconds  int      `json:"seconds"` // time from the first failure to the last
@@ -118,7 +122,8 @@ func (st AppStatus) AllDone() bool {
 	return len(st.Copies) > 0 && !slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return !c.Done })
 }
 
-// Needed returns the first copy that update.min_ready keeps running, followed by the reason, or "" if there is none.
+// Needed returns a message about the first copy that cannot be stopped without violating update.min_ready. It returns "" if
+// there is no such copy.
 func (st AppStatus) Needed() string {
 	for _, c := range st.Copies {
 		if c.Needed != "" {
@@ -128,51 +133,53 @@ func (st AppStatus) Needed() string {
 	return ""
 }
 
-// AppLive describes the live program that owns an app: its last change of the app, and the changes that are held back.
+// AppLive is the status of the user-written controller (the live program) that manages an app. It shows the controller's
+// last change, and why further ones are being held back.
 type AppLive struct {
 	Set    string `json:"set"`
 	Paused bool   `json:"paused,omitempty"`
-	Last   string `json:"last,omitempty"`  // the program's last change to the app, as text; see LiveChange.String
-	Holds  []Hold `json:"holds,omitempty"` // why the program's output is held back, for this app or as a whole
+	Last   string `json:"last,omitempty"`  // description of the controller's last change to the app
+	Holds  []Hold `json:"holds,omitempty"` // why changes that the controller wants are not being applied
 }
 
-// Hold is a reason why the mesh does not apply the output of a live program, or a part of that output.
+// Hold explains why the mesh is not applying some or all of the changes that a user's controller, such as an autoscaler,
+// asks for.
 type Hold struct {
 	Kind HoldKind `json:"kind"`
-	App  string   `json:"app,omitempty"` // the affected app; empty if the program's whole output is held back
+	App  string   `json:"app,omitempty"` // the app whose change is blocked; empty if all of the controller's changes are
 	Why  string   `json:"why"`
 }
 
-// HoldKind is the kind of a Hold.
+// HoldKind classifies the reasons why a controller's changes are not being applied.
 type HoldKind string
 
-// The reasons for holding back a live program's output that need no attention. They end by themselves, or when a trouble of
-// the mesh ends.
+// Harmless reasons for delaying a controller's changes. They raise no alert, because they pass with time, or when some other
+// problem of the mesh is resolved.
 const (
-	HoldStarting HoldKind = "starting" // the program has not run yet, or its values have yet to be measured
-	HoldPace     HoldKind = "pace"     // the program's last change is too recent
+	HoldStarting HoldKind = "starting" // the controller has not run yet, or its input metrics are not available yet
+	HoldPace     HoldKind = "pace"     // too little time has passed since the controller's last change
 	HoldLowering HoldKind = "lowering" // a scale-down waits for the LowerAfter delay, or for reliable load figures
 	HoldFrozen   HoldKind = "frozen"
 	HoldGate     HoldKind = "gate"
 	HoldLostHost HoldKind = "lost_host" // an app to be removed has data on a lost host
 )
 
-// The reasons for holding back a live program's output that need a person's attention. They are reported as troubles.
+// Reasons that block a controller's changes until someone intervenes. They are reported to users as problems.
 const (
-	HoldFailed     HoldKind = "failed" // the program has failed, or the mesh rejects its output
+	HoldFailed     HoldKind = "failed" // the controller failed, or produced declarations that the mesh rejects
 	HoldMissing    HoldKind = "missing"
 	HoldFlips      HoldKind = "flips"
 	HoldLimit      HoldKind = "limit"
 	HoldApproval   HoldKind = "approval"
-	HoldRolledBack HoldKind = "rolled_back" // the program's change was rolled back, or its rollout is held
+	HoldRolledBack HoldKind = "rolled_back" // the rollout of the controller's change failed, and was rolled back or halted
 )
 
-// Trouble reports whether a person should look at the hold.
+// Trouble reports whether the controller is blocked for a reason that needs a person's attention.
 func (h Hold) Trouble() bool {
 	return h.Kind == HoldFailed || h.Kind == HoldMissing || h.Kind == HoldFlips || h.Kind == HoldLimit || h.Kind == HoldApproval || h.Kind == HoldRolledBack
 }
 
-// Approvable reports whether ganglion live approve lifts the hold.
+// Approvable reports whether an operator can let the blocked change through by running "ganglion live approve".
 func (h Hold) Approvable() bool {
 	return h.Kind == HoldLowering || h.Kind == HoldFlips || h.Kind == HoldLimit || h.Kind == HoldApproval
 }
@@ -190,16 +197,17 @@ type ServiceStatus struct {
 	Service  string                    `json:"service,omitempty"` // Service and Networks are copied from the app's declaration
 	Networks map[string]intent.Network `json:"networks,omitempty"`
 
-	Selected []string     `json:"selected,omitempty"` // the ports whose connections go only to copies that a check selects
+	Selected []string     `json:"selected,omitempty"` // ports served only by copies that pass a role check, such as the primary
 	Peers    []PeerStatus `json:"peers,omitempty"`    // the name and address of each copy, indexed by copy number
 
-	Of map[string]string `json:"of,omitempty"` // for each port declared with "of", the name of the port that it refers to
-	// UnselectedSince is the time since which some port has had no selected copy; see AppStatus.UnselectedPorts. It is never
-	// earlier than the last leader election.
+	Of map[string]string `json:"of,omitempty"` // maps each alias port to the name of the port that it forwards to
+	// UnselectedSince says since when a role-based port has had no copy to serve it, as when a database has no primary. The
+	// time is never earlier than the mesh's last leader election.
 	UnselectedSince time.Time `json:"unselected_since,omitzero"`
 }
 
-// UnselectedPorts returns the ports for which no copy is selected, although a copy is ready.
+// UnselectedPorts returns the ports that nobody serves because no copy passes their role check, as when a database has no
+// primary. It returns nil if no copy is ready at all.
 func (st AppStatus) UnselectedPorts() []string {
 	if st.Service == nil || st.Ready == 0 || st.Want == 0 || st.State == AppStopped {
 		return nil
@@ -236,11 +244,12 @@ type CopyStatus struct {
 	NoPlace  string `json:"no_place,omitempty"`
 	WaitsFor string `json:"waits_for,omitempty"`
 	HadPlace bool   `json:"had_place,omitempty"`
-	// DataWait is the part of Why which explains that the copy waits for the host that has its data.
+	// DataWait is set if the copy is waiting for the host that has its data. It holds the message about that, which also
+	// appears in the Why field.
 	DataWait string `json:"data_wait,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
-	// Needed is why update.min_ready keeps the copy from being changed, moved or stopped.
+	// Needed is set if stopping, moving or updating this copy would violate update.min_ready. It holds the explanation.
 	Needed string `json:"needed,omitempty"`
 	// OutOfMemory is true if the copy's last exit was an out-of-memory kill. It stays true while the restarted process runs.
 	// MemoryLimit is the limit that the copy reached, in bytes, or 0 if the host had no memory left.
@@ -249,12 +258,14 @@ type CopyStatus struct {
 	// SlowStart is true if the copy has not passed its first check in time, but keeps running because it may be
 	// migrating data.
 	SlowStart bool `json:"slow_start,omitempty"`
-	// Selected lists the ports for which a check has selected this copy to get the connections.
+	// Selected lists the role-based ports that this copy serves, for example because a health check found it to be the
+	// primary.
 	Selected []string `json:"selected,omitempty"`
-	// Crashes counts the copy's recent exits and restarts after failed checks. It is set only if there were several.
+	// Crashes is how often the copy has recently failed, either by exiting or by being restarted as unhealthy. It is 0
+	// unless that has happened several times.
 	Crashes int `json:"crashes,omitempty"`
-	// LeftOutBy lists the hosts whose ingress has stopped sending requests to this copy, because it fails them while
-	// the app's other copies do not.
+	// LeftOutBy lists the hosts whose ingress has ejected this copy as an outlier. That happens when requests fail on this
+	// copy but succeed on the app's other copies.
 	LeftOutBy []string `json:"left_out_by,omitempty"`
 }
 
@@ -316,8 +327,8 @@ type CopyData struct {
 	Host    string    `json:"host"`
 	Bytes   int64     `json:"bytes,omitempty"`  // size of the data in the host's last report; 0 if empty or unknown
 	Written time.Time `json:"written,omitzero"` // time of the last write, by the host's clock
-	// OlderHost is the host that has the copy's earlier data. Emptied is the time at which the copy started without
-	// that data.
+	// OlderHost and Emptied are set if the copy was restarted with empty volumes. They say which host still has its previous
+	// data, and when that restart happened.
 	OlderHost string    `json:"older_host,omitempty"`
 	Emptied   time.Time `json:"emptied,omitzero"`
 	Moving    *Moving   `json:"moving,omitempty"`
@@ -330,12 +341,12 @@ type CopyData struct {
 	Number  uint64  `json:"number,omitempty"`
 	Lineage Lineage `json:"lineage,omitempty"`
 	Missing bool    `json:"missing,omitempty"` // a volume is gone from its host
-	// Kept is the best unused data directory for a copy whose own data is missing or unreachable. If the copy may have lost
-	// writes, it is the directory that may contain them.
+	// Kept suggests an old data directory that a host has retained, and that could help to recover this copy. It is set if
+	// the copy's data is missing or unreachable, or if the directory may hold writes that the copy has lost.
 	Kept *KeptData `json:"kept,omitempty"`
 	// Client is set if the copy only makes dumps of another app's data, and has no data itself.
 	Client bool `json:"client,omitempty"`
-	// Returns is set if the load of a dump has failed, and the copy is about to return to its former data.
+	// Returns is true if importing a database dump has failed, and the copy is about to get its previous data back.
 	Returns bool `json:"returns,omitempty"`
 
 	Mirror *MirrorStatus `json:"mirror,omitempty"` // nil: the app declares none
@@ -365,7 +376,8 @@ type RunStatus struct {
 	Index   uint64     `json:"index,omitempty"` // log index at which the run began, which is later than that of its request
 }
 
-// AheadReason returns the message that lists the apps in AppStatus.Ahead.
+// AheadReason formats the warning shown after one app was rolled back, while other apps that were deployed with it stay on
+// their new versions.
 func AheadReason(apps []string) string {
 	return "these apps of the same apply keep their new versions: " + strings.Join(apps, ", ")
 }

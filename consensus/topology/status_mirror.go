@@ -8,26 +8,27 @@ type MirrorStatus struct {
 	// other, reachable hosts count, and Taken is zero if there is none. Host is where that mirror is.
 	Taken time.Time `json:"taken,omitzero"`
 	Host  string    `json:"host,omitempty"`
-	// MayLoseMS is the time span of recent writes that would be lost if the copy's host failed. It is valid only if Taken is
-	// set. While sync rounds succeed, it is the age of the mirror just before the next round ends.
+	// MayLoseMS is the recovery point: how many milliseconds of writes could be lost if the copy's host failed. For a
+	// healthy mirror this is the worst case, reached just before an update completes. It is meaningful only if a usable
+	// mirror exists.
 	MayLoseMS int64 `json:"may_lose_ms,omitempty"`
-	// Late is set if the mirror needs attention, because it is too old or cannot be made. Why gives the reason, and may
-	// be set before Late is.
+	// Late is true if the mirror needs attention, because it is too old or cannot be created. The Why field describes the
+	// problem. It can also describe a recent problem that is not yet serious.
 	Late    bool           `json:"late,omitempty"`
 	Why     string         `json:"why,omitempty"`
 	Holders []HolderStatus `json:"holders,omitempty"`
-	// LateSince is when the mirror became late, if that is known. Short is set if the mirror is current, but on fewer
-	// hosts than declared.
+	// LateSince is when the mirror became overdue, or zero if that is unknown. The Short flag marks a milder problem: the
+	// data is mirrored and up to date, but on fewer hosts than requested.
 	LateSince time.Time `json:"late_since,omitzero"`
 	Short     bool      `json:"short,omitempty"`
-	// LastRound is set while a mirror's host fetches the last writes of a stopped copy. Behind is set if no mirror has those
-	// writes.
+	// LastRound and Behind concern the final writes of a copy that has stopped. The first is true while those writes are
+	// being copied to a mirror. The second is true if no mirror has them.
 	LastRound bool `json:"last_round,omitempty"`
 	Behind    bool `json:"behind,omitempty"`
 	// Emptied lists the volume directories that are empty on the copy's host, while the mirror keeps their last files.
 	Emptied DirSet `json:"emptied,omitempty"`
-	// LongPauseMS is how long sync rounds pause the copy, and MaxPauseMS is the limit. Both are 0 unless the pauses
-	// stay above half of the limit.
+	// LongPauseMS and MaxPauseMS warn that the copy is frozen for too long during each mirror update. They hold the measured
+	// pause and the configured limit. They are set only while pauses keep exceeding half of that limit.
 	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
 	MaxPauseMS  int64 `json:"max_pause_ms,omitempty"`
 }
@@ -35,10 +36,10 @@ type MirrorStatus struct {
 // HolderStatus is the state of a copy's mirror on one of the hosts that keep it.
 type HolderStatus struct {
 	Host    string    `json:"host"`
-	Taken   time.Time `json:"taken,omitzero"` // time of the mirror's data; zero until the first sync round completes
+	Taken   time.Time `json:"taken,omitzero"` // time of the mirror's data; zero until the first update completes
 	Bytes   int64     `json:"bytes,omitempty"`
-	PauseMS int64     `json:"pause_ms,omitempty"` // for how long the last round paused the copy
-	Done    int64     `json:"done,omitempty"`     // bytes copied so far, while the first sync round runs
+	PauseMS int64     `json:"pause_ms,omitempty"` // how long the copy was frozen during the last mirror update
+	Done    int64     `json:"done,omitempty"`     // bytes copied so far, while the first update runs
 	Total   int64     `json:"total,omitempty"`
 	Why     string    `json:"why,omitempty"`
 }
@@ -65,11 +66,12 @@ type BackupStatus struct {
 
 	Proof ProofStatus `json:"proof,omitzero"`
 
-	// Series is the lineage of the backups. It is set only for an app with peers, which has one dump for all its
-	// copies.
+	// Series is the id under which the dumps of a clustered database are filed, whichever copy makes them. It is empty for
+	// apps whose copies are backed up separately.
 	Series Lineage    `json:"series,omitempty"`
 	Load   LoadStatus `json:"load,omitzero"`
-	// Overwrites is set if a restore would load a dump over the data of peers or of another app. Such a backup is no remedy
-	// for a lost copy.
+	// Overwrites is true if restoring this backup would replace more than this copy's data. That is the case for the dump of
+	// a whole database cluster, or of another app. Such a restore must not be suggested for one lost copy, because it would
+	// roll back healthy data too.
 	Overwrites bool `json:"overwrites,omitempty"`
 }

@@ -30,8 +30,9 @@ type TokenTerms struct {
 	Host    string `json:"host,omitempty"`    // the only name under which a host may join
 	Worker  bool   `json:"worker,omitempty"`  // whether hosts that join with the token become workers
 
-	// Operator and Rights are set for the token of an operator, which admits no host. The operator's certificates name
-	// the token, and are valid only while the token is.
+	// Operator and Rights are set for a login token, as opposed to a join token for hosts. They hold the user's name and
+	// permissions. The client certificates issued at login refer to the token, and stop working when it expires or is
+	// revoked.
 	Operator string `json:"operator,omitempty"`
 	Rights   Rights `json:"rights,omitzero"`
 
@@ -43,8 +44,8 @@ type TokenTerms struct {
 	LastUsed int64    `json:"last_used,omitempty"`
 }
 
-// UseToken spends one use of an operator's token to admit a public key. A key that the token has admitted before uses
-// none.
+// UseToken is the command that counts an operator's login against the token's limit on uses. Logging in again with the same
+// public key is not counted twice.
 type UseToken struct {
 	ID  string `json:"id"`
 	Key string `json:"key"` // id of the public key
@@ -64,7 +65,7 @@ func (t PutToken) Expired(now time.Time) bool {
 	return end != 0 && now.UnixMilli() >= end
 }
 
-// UsedUp reports whether the token admits no further key.
+// UsedUp reports whether the token has reached its maximum number of joins or logins.
 func (t PutToken) UsedUp() bool {
 	terms := t.terms()
 	return terms.Uses > 0 && len(terms.Keys) >= terms.Uses
@@ -190,8 +191,8 @@ func (ed *tokenEditor) drop(c DropToken) *Rejected {
 	return nil
 }
 
-// recordTokenChange marks the state as changed. From feature level AccessLevel on, it also records a fact about the token.
-// The arguments describe the token before and after the change.
+// recordTokenChange marks the state as changed, and queues an audit event with the token's old and new description. Meshes
+// below feature level AccessLevel get no such event.
 func (ed *tokenEditor) recordTokenChange(oldDescription, newDescription string) {
 	if ed.tx.changed = true; ed.state.level >= AccessLevel {
 		ed.tx.addSettingFact(SettingTokens, oldDescription, newDescription)

@@ -8,7 +8,7 @@ import (
 
 // Transfer is the move of a copy's data to another host.
 type Transfer struct {
-	ID    uint64 `json:"id"` // index of the command that began it
+	ID    uint64 `json:"id"` // log index of the command that started the transfer
 	N     int    `json:"n"`
 	From  string `json:"from"`
 	To    string `json:"to"`
@@ -38,8 +38,8 @@ type TransferOrder struct {
 	Transfer
 	Spec    intent.App `json:"spec"`
 	Created uint64     `json:"created"` // App.Created, which distinguishes the app from a deleted one of the same name
-	// Data and Checkpoint identify the data to send. They are set for a member of a group and for an unplaced copy, because
-	// the source host may have no Assignment for those.
+	// Data and Checkpoint let the source host verify that it sends the right directory. Normally the host knows both from
+	// the copy's assignment. They are set here if it may have none: for an unplaced copy, and for apps that move as a group.
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	// Load is the command that loads a database dump. It comes from the backup settings of the app named in Source.Dump.
@@ -55,13 +55,13 @@ type TransferObs struct {
 	Why    string // why the transfer is stalled
 }
 
-// Rehomed describes a copy that a Place command starts on a host other than the one that had its data, or on recovered data.
-// Transfer is the id of the transfer that brought the data. If it is 0, the old host is lost and the copy starts empty.
+// Rehomed accompanies a placement that changes where a copy's data is, after a move or a restore. The Transfer field is the
+// id of the transfer that delivered the data. If it is 0, the old host is lost and the copy starts with empty volumes.
 type Rehomed struct {
 	Copy     CopyKey `json:"copy"`
 	Transfer uint64  `json:"transfer,omitempty"`
-	// Host is set for a group member that the Place command does not start. It becomes the recorded location of that
-	// member's data.
+	// Host is the data's new location, if the copy itself is not being started. That happens when an idle app's data follows
+	// the apps that must share its host. Otherwise the field is empty, and the placement names the host.
 	Host string `json:"host,omitempty"`
 }
 
@@ -77,22 +77,22 @@ type MoveCopy struct {
 	// Restore reassigns a copy whose host was removed to the target host. The copy waits there until a user has put its
 	// files in place.
 	Restore bool `json:"restore,omitempty"`
-	// With is set by the leader to make this copy move along with its group. It is the id of another group member's
-	// transfer.
+	// With links this move to one that is already under way, given by its transfer id. Only the leader sets it, to bring
+	// along the apps that must share a host with the copy that was moved first.
 	With uint64 `json:"with,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
 
-// SetTransfer advances a Transfer. Final records that the copy has stopped on the source host. Ended cancels the
-// transfer, and gives the reason.
+// SetTransfer is the command that advances or cancels a data transfer. Final = true starts the last sync pass, once the copy
+// has stopped on the source host. A non-empty Ended field cancels the transfer and holds the reason.
 type SetTransfer struct {
 	Copy  CopyKey `json:"copy"`
 	ID    uint64  `json:"id"`
 	Final bool    `json:"final,omitempty"`
 	Ended string  `json:"ended,omitempty"`
-	// Arrived completes a recovery, or the transfer of an unplaced copy. It records that the data is on the target host,
-	// without placing the copy.
+	// Arrived, if true, records that the data is now on the target host, but does not start the copy. It is valid for a
+	// restore, and for moving the data of a copy that is not assigned to any host.
 	Arrived bool `json:"arrived,omitempty"`
 }
 
@@ -172,8 +172,9 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	return nil
 }
 
-// movePerHostCopy reassigns a per-host copy whose data is on a host outside the mesh, as after a restore into a new mesh. If
-// c.Empty is set and the target host already has a copy, it only forgets the old data.
+// movePerHostCopy handles a move request for an app that runs one copy on every host. Such a copy can move only if the host
+// with its data has left the mesh, or belonged to the mesh that a snapshot came from. If c.Empty is set and the target host
+// already has a copy, the old data is simply forgotten.
 func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	old, had := e.Home(c.N)
@@ -206,7 +207,7 @@ func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 	}
 	h.Began = ed.homes.emptyVolumesCause(e.App, h)
 	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
-	h.Holders = nil // makes the hosts with a mirror of the old data set it aside
+	h.Holders = nil // drop the mirrors, so that their hosts retain the old data instead of overwriting it
 	ed.homes.setHomes(e, e.withHome(h))
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
@@ -222,8 +223,8 @@ func (ed *transferEditor) cancelMove(p Placement) {
 	}
 }
 
-// reassignForManualRestore reassigns a copy whose host was removed to another host, for MoveCopy.Restore. The volumes are
-// recorded as missing, so the copy waits until a user has put files in place.
+// reassignForManualRestore gives a copy a new host after its old one has left the mesh. The volumes are recorded as missing,
+// so the copy does not start until a user has put the files back.
 func (ed *transferEditor) reassignForManualRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
 	old, ok := e.Home(key.N)
 	if !ok {
@@ -264,7 +265,7 @@ func (ed *transferEditor) advanceTransfer(c SetTransfer) *Rejected {
 	transfer, ok := ed.state.Transfer(c.Copy)
 	switch {
 	case c.Ended != "" && (!ok || transfer.ID != c.ID):
-		return nil // the copy was placed elsewhere in the same decision
+		return nil // nothing to cancel: placing the copy elsewhere has already ended the transfer
 	case !ok || transfer.ID != c.ID:
 		return reject(RejectConflict, "move copy %s: the transfer of index %d is over", c.Copy, c.ID)
 	case len(c.Ended) > MaxReason:

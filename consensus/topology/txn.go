@@ -21,7 +21,7 @@ type txn struct {
 	changedApps   map[string]bool  // apps that changed, or whose placements changed
 	changedCopies map[CopyKey]bool // copies whose placements changed
 	changedHomes  map[string]bool  // apps whose data locations (App.Homes) changed
-	facts         []Fact           // the command's facts, which go into the outbox to be published as events
+	facts         []Fact           // events that the command has produced, to be added to the outbox
 
 	secretsChanged bool // a secret was stored
 }
@@ -31,8 +31,8 @@ func newTxn(s *State, index uint64, c Command) *txn {
 	return &txn{state: &draft, index: index, by: c.By, at: c.At, changedHosts: map[string]bool{}, changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{}}
 }
 
-// commit finishes the new state. It drops unused versions, raises the index of changed
-// assignments, and remembers the request.
+// commit finishes the new state and returns it. It drops unused app versions, and stores the request's idempotency key.
+// Hosts affected by the command have their assignments stamped with its log index, so that they get an update.
 func (t *txn) commit(before *State, kind, requestID string) *State {
 	for name := range t.changedApps { // order does not matter
 		t.updatePlacedCount(name)
@@ -92,8 +92,8 @@ func (t *txn) isPlaced(k CopyKey) bool {
 	return ok
 }
 
-// putPlacement stores p as a new generation, unless p only turns a surge copy into a regular
-// one. The app must exist.
+// putPlacement stores a placement with a new generation number, which makes the host restart or reload the copy. Merely
+// promoting a surge copy to a permanent one causes no restart. The app must exist.
 func (t *txn) putPlacement(p Placement) {
 	app, _ := t.state.apps.Get([]byte(p.App))
 	old, had := t.state.copies.Get(copyKey(p.Key()))
@@ -186,13 +186,13 @@ func (t *txn) markAllHostsChanged() {
 	t.changed = true
 }
 
-// addFact adds a fact to the transaction, and fills in its reference and requester.
+// addFact queues an event for publication. It fills in the event's identity, and who requested the command.
 func (t *txn) addFact(f Fact) {
 	f.Ref, f.By = Ref{Era: t.state.era, Index: t.index, Nth: len(t.facts), At: t.at}, t.by
 	t.facts = append(t.facts, f)
 }
 
-// addSettingFact adds a fact if a setting has changed.
+// addSettingFact queues a "setting changed" event, unless the old and the new value are equal.
 func (t *txn) addSettingFact(setting, from, to string) {
 	if from != to {
 		t.addFact(Fact{Setting: &SettingChange{setting, from, to}})
@@ -252,7 +252,7 @@ func (t *txn) markHostsIfPackagesChanged(before *State, name string) {
 	e, ok := t.state.apps.Get([]byte(name))
 	old, was := before.apps.Get([]byte(name))
 	if !ok || !was || sameVersions(old.App, e.App) || slices.Equal(old.Packages(), e.Packages()) {
-		return // for a new or deleted app, the changed placements mark the hosts
+		return // Either no package has changed, or the app was created or deleted. In the latter case, its hosts are notified when copies are placed or removed.
 	}
 	for p := range entriesOfAppOrHost(t.state.copies, name) {
 		t.changedHosts[p.Host] = true

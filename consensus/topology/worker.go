@@ -17,9 +17,9 @@ func describeHostKind(worker bool) string {
 	return "a host with all rights"
 }
 
-// checkWorkerEnrolment rejects a joining host that is a worker while its token is not for workers, or the reverse. It
-// also rejects a worker that chooses a trusted name, such as that of an ingress host, unless the token is for that
-// name.
+// checkWorkerEnrolment keeps workers, the less trusted hosts, from gaining privileges when they join. A joining host's role
+// must match that of its token. A worker also must not pick the name of an ingress host, or of a removed fully trusted host.
+// It may use such a name only if its token was issued for exactly that name.
 func checkWorkerEnrolment(s *State, c EnrolHost) *Rejected {
 	t, ok := s.Token(c.Token)
 	former, removed := s.RevokedName(c.Name)
@@ -63,7 +63,8 @@ func (h hostAssignmentBuilder) dropUnassignedReports(o HostObs) HostObs {
 	return o
 }
 
-// MayRun reports whether a copy is placed on a host, or was and may still run there.
+// MayRun reports whether a host could legitimately have a process of the copy. That is true if the copy is placed there, or
+// if it was removed from there and its exit is not yet confirmed.
 func MayRun(s *State, host string, key CopyKey) bool {
 	if p, ok := s.Placement(key); ok && p.Host == host {
 		return true
@@ -72,8 +73,8 @@ func MayRun(s *State, host string, key CopyKey) bool {
 	return orphan
 }
 
-// mayClaimFloatingAddress reports whether the host may take a floating address, because it runs the ingress or a reflex that claims
-// the address.
+// mayClaimFloatingAddress reports whether the host is entitled to a floating IP. The ingress's IP may go to any ingress
+// host. Other IPs need a rule that asks for them, either mesh-wide or in an app that this host runs.
 func (h hostAssignmentBuilder) mayClaimFloatingAddress(addr string) bool {
 	return addr == IngressAddress(h.state) && h.runsIngress() || slices.ContainsFunc(ClaimsOf(h.state), func(c Claim) bool {
 		return c.Address == addr && (c.App == "" || h.hasApp(c.App))
@@ -92,9 +93,10 @@ func (s HostAssignments) NeedsPackage(digest string) bool {
 		s.Maintenance != nil && slices.ContainsFunc(s.Maintenance.Packages, func(p AgentPackage) bool { return p.Digest == digest })
 }
 
-// withVerifiedWorkerReports returns c with each worker's report reduced to the parts that the log confirms. Otherwise a
-// worker could declare apps and reflexes for all hosts. It also returns the placements that workers have lost since the
-// end of the log. Workers come first in the result, so that the leases of other hosts override theirs.
+// withVerifiedWorkerReports sanitises the input of a quorum recovery. Workers are not trusted, so only what the Raft log
+// confirms is kept from their reports. Otherwise a worker could inject apps and rules for all hosts. Workers are also moved
+// to the front of the list, because later entries win conflicts over leases. The second result lists the copies that the log
+// places on a worker, but that the worker says have since been taken away.
 func (c QuorumRecovery) withVerifiedWorkerReports(s *State) (_ QuorumRecovery, dropped []Placement) {
 	var workers, others []Survivor
 	for _, h := range c.Survivors {

@@ -29,8 +29,8 @@ func Barred(s *State, app, host string) bool {
 	return ok && h.Worker && e.BarredFromWorkers(s)
 }
 
-// WorkerWarnings returns a warning for each changed app that has secrets and may be placed on a worker without allowing
-// that explicitly.
+// WorkerWarnings warns about changed apps whose secrets could end up on a worker, a less trusted host. Apps whose placement
+// rules explicitly allow or forbid workers get no warning.
 func WorkerWarnings(s *State, obs Observations, in intent.Intents, changes []intent.Change) (out []string) {
 	for _, spec := range in.Apps {
 		changed := func(c intent.Change) bool { return c.Kind == intent.ChangeApp && c.Name == spec.Name }

@@ -26,16 +26,16 @@ type Fault = health.Fault
 // Failure identifies a failed version of an app.
 type Failure = health.Failure
 
-// Alarm is a trouble that should be sent to a webhook.
+// Alarm is a problem that should be reported to an alert webhook.
 type Alarm = health.Alarm
 
-// Alarms are the troubles for a webhook at one moment.
+// Alarms holds the current problems that an alert webhook should be told about.
 type Alarms = health.Alarms
 
-// Verdicts hold all troubles of a mesh at one moment.
+// Verdicts is the result of one health assessment of the mesh: all the problems that were found.
 type Verdicts = health.Verdict
 
-// The severity levels of troubles, the most urgent first.
+// The severity levels of problems, the most urgent first.
 const (
 	Critical = health.Critical
 	Warning  = health.Warning
@@ -43,10 +43,10 @@ const (
 	Well     = health.Well
 )
 
-// Judge returns the troubles of a mesh, except those that depend on the current time.
+// Judge assesses the health of a mesh and returns its problems. It skips the checks that need the current time.
 func Judge(in Input) Verdicts { return health.Find(in.healthInput(), time.Time{}) }
 
-// AppLevel returns the severity of an app's troubles, judged only by the app's own status.
+// AppLevel returns the severity of an app's worst problem, based only on the app's own status.
 func AppLevel(st topology.AppStatus) Level {
 	return Judge(Input{Apps: []topology.AppStatus{st}}).AppLevel(st)
 }
@@ -61,7 +61,7 @@ func AddressTroubles(m api.Mesh) []Trouble {
 	return Judge(Input{Mesh: api.Mesh{Addresses: m.Addresses}}).All
 }
 
-// NotifyTroubles returns a trouble for each webhook that does not take its messages.
+// NotifyTroubles returns a problem for each alert webhook to which messages cannot be delivered.
 func NotifyTroubles(m api.Mesh) []Trouble {
 	return Judge(Input{Mesh: api.Mesh{Notifies: m.Notifies}}).All
 }
@@ -69,10 +69,10 @@ func NotifyTroubles(m api.Mesh) []Trouble {
 // LeaderAlarm returns the trouble of a host that reaches no leader.
 func LeaderAlarm(l api.Leaderless) Alarm { return health.LeaderAlarm(l) }
 
-// FailureOf returns the version of an app that is held or was rolled back.
+// FailureOf returns the version whose rollout failed, if the app's last rollout was halted or rolled back.
 func FailureOf(st topology.AppStatus) (Failure, bool) { return health.FailureOf(st) }
 
-// LiveLine says what a live program last did with an app.
+// LiveLine returns one line of text about the last change that an app's controller, such as an autoscaler, made to it.
 func LiveLine(live *topology.AppLive) string { return health.LiveLine(live) }
 
 // MaintenanceAdvice returns advice on what to do after a reboot or an upgrade of hosts has stopped early.

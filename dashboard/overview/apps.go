@@ -20,7 +20,7 @@ import (
 // App is one app of an Overview.
 type App struct {
 	Name    string `json:"name"`
-	Project string `json:"project,omitempty"` // the set that the app belongs to
+	Project string `json:"project,omitempty"` // name of the group of apps that it was applied with, such as a Compose project
 	Kind    string `json:"kind"`
 	Version string `json:"version"`
 	State   string `json:"state"` // the app's state, followed by the rollout phase if there is one to show
@@ -32,7 +32,7 @@ type App struct {
 	Address Address `json:"address,omitzero"`  // its first route, or else the address of one ready copy
 	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
 	Traffic string  `json:"traffic,omitempty"` // summary of the request rate, errors and latency, if the app has routes
-	Roles   string  `json:"roles,omitempty"`   // text that says which copies are selected for which ports
+	Roles   string  `json:"roles,omitempty"`   // text that says which copy has which role, such as database primary
 	Copies  []Copy  `json:"copies"`
 }
 
@@ -215,7 +215,7 @@ func Restart(target string) Action {
 	return a
 }
 
-// Rates returns the CPU and memory usage of each copy, computed from two readings. apart is the time between them.
+// Rates returns the CPU and memory usage of each copy, computed from two readings and the time between them.
 func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
 	used := map[Place]float64{}
 	for _, h := range before {

@@ -36,8 +36,8 @@ func (in Input) healthInput() health.Input {
 	return out
 }
 
-// leaderlessDetails returns details on why there is no leader, if the input was collected from the reachable hosts instead.
-// Otherwise it returns nil.
+// leaderlessDetails explains why the mesh has no leader. It returns nil unless the status had to be pieced together from
+// individual hosts for that reason.
 func (in Input) leaderlessDetails() *api.Leaderless {
 	if in.Fault == nil {
 		return nil

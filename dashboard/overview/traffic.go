@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// TrafficRates describes the requests to each app with routes, as in "120/s, 0.4% 5xx, p95 35ms". apart is the time between
-// the two readings. A host counts only if both readings have its traffic.
+// TrafficRates summarises each app's ingress traffic between two readings of the counters, as in "120/s, 0.4% 5xx, p95
+// 35ms". A host is included only if it appears in both readings.
 func TrafficRates(before, now []api.HostUsage, apart time.Duration) map[string]string {
 	earlier := map[string][]api.Traffic{}
 	for _, h := range before {

@@ -136,11 +136,13 @@ type Risks struct {
 	layout string // placementFingerprint of the hosts and copies for which the risks were computed
 }
 
-// Cover reports whether the risks were computed for the current hosts and copies, and so are still valid.
+// Cover reports whether this analysis of single points of failure is still valid, that is, whether hosts and copies are
+// unchanged since it was made.
 func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == placementFingerprint(in) }
 
-// Candidates returns the risks that are known without asking the leader, and the hosts whose loss might stop an app. Only a
-// what-if plan can show whether it would. The loss of any other host leaves each app enough copies.
+// Candidates is the cheap first step in finding single points of failure. Its first result is a partial analysis, which
+// names the hosts that the Raft quorum depends on. The second lists the hosts that might be essential to an app; the caller
+// must have the leader simulate the loss of each. Any other host is safe to lose.
 func Candidates(in Input) (r Risks, hosts []string) {
 	r.Stops, r.layout = map[string][]string{}, placementFingerprint(in)
 	if len(in.Mesh.Voters) < 3 {

@@ -22,7 +22,7 @@ type DataLoss struct {
 	// of the latest writes that mirror may lack.
 	Holder    string    `json:"holder,omitempty"`
 	MayLoseMS int64     `json:"may_lose_ms,omitempty"`
-	Backup    time.Time `json:"backup,omitzero"`     // the time of the content of the last backup
+	Backup    time.Time `json:"backup,omitzero"`     // the point in time that the last backup would restore
 	StartsOn  string    `json:"starts_on,omitempty"` // where the copy would start by itself
 	Text      string    `json:"text"`
 	Command   string    `json:"command,omitempty"` // the command that would start the copy; shown after Text
@@ -56,9 +56,9 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 	return append(homes, mirrors...)
 }
 
-// mirrorsAfterHostLoss returns the newest complete mirror of a copy that would remain, and the hosts whose mirrors would be lost.
-// lost lists the hosts that are assumed to fail; off also includes those that are down already. A mirror on the copy's own
-// host does not count.
+// mirrorsAfterHostLoss works out what the failure of some hosts would do to a copy's mirrors. It returns the newest complete
+// mirror that would survive, and the hosts whose mirrors would be lost. The unavailableHosts list must hold the failing
+// hosts plus those that are down already. A mirror on the copy's own host is ignored.
 func mirrorsAfterHostLoss(d topology.CopyData, lost, off []string) (newest topology.HolderStatus, gone []string) {
 	if d.Mirror == nil {
 		return newest, nil
@@ -75,7 +75,8 @@ func mirrorsAfterHostLoss(d topology.CopyData, lost, off []string) (newest topol
 	return newest, gone
 }
 
-// startFromMirrorCommand returns the command that would start a copy from its mirror, in the state that the preview p ends in.
+// startFromMirrorCommand returns the CLI command that would start a copy from its mirror after the simulated failure. If the
+// chosen host would be drained, the command undrains it first.
 func startFromMirrorCommand(p topology.Preview, id, holder string) string {
 	host := cmp.Or(p.RecoverOn[id], holder)
 	move := phrase.Command("move", id, host, "--from-mirror")
@@ -96,8 +97,8 @@ func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p top
 	}
 }
 
-// describeDataHostLoss describes a copy that would lose the host with its data. The argument "to" is the host on which the plan starts
-// the copy, or empty if it does not.
+// describeDataHostLoss describes a copy that would lose the host with its data. newHost is where the copy would be restarted
+// automatically, or empty if it would not be.
 func describeDataHostLoss(d topology.CopyData, left topology.HolderStatus, gone []string, to string, p topology.Preview, now time.Time) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: left.Host, Backup: lastBackup(d)}
 	known := topology.Remedies{

@@ -14,7 +14,7 @@ const maxPagerLines = 2000
 type pager struct {
 	title   string
 	lines   []string
-	first   int  // index of the top line, unless follows is set
+	first   int  // index of the top visible line; ignored while the pager follows the end
 	follows bool // the pager stays at the end as lines are added
 }
 

@@ -24,7 +24,7 @@ type row struct {
 	section int
 	key     string
 	level   overview.Level
-	cells   []string // the table cells; for a trouble, its paragraphs
+	cells   []string // the table cells, or paragraphs of text if the row describes a problem
 	heading string   // a line above the row, if the row is the first of a project
 
 	target  string // the app or the copy that it is about
@@ -136,7 +136,8 @@ var marks = map[overview.Mark]string{overview.MarkReady: "#", overview.MarkWaiti
 
 const maxMarks = 12
 
-// copyStatusSymbols draws one character for each copy. For more than maxMarks copies it counts each mark instead: "97# 3x".
+// copyStatusSymbols draws one status character for each copy, such as "##x". If there are too many copies for that, it shows
+// totals instead, such as "97# 3x".
 func copyStatusSymbols(copies []overview.Copy) string {
 	var all strings.Builder
 	for _, c := range copies {

@@ -118,8 +118,8 @@ func distributeHeight(freeLines int, blocks [sectionCount]block) (heights [secti
 	return heights
 }
 
-// visibleLines returns at most height lines, scrolled so that the selected ones show. If counted is true, the last line says
-// how many are left out.
+// visibleLines returns at most height lines, scrolled so that the selected ones show. With showHiddenCount, the last line
+// says how many are left out.
 func visibleLines(lines []line, height int, counted bool) []line {
 	if len(lines) <= height {
 		return lines

@@ -57,7 +57,9 @@ func Answer(ctx context.Context, mesh *client.Client, target string, causes []ev
 		return nil
 	}
 
-	if id := lastRestartedCopy(in.Apps, target); id != "" { // an app's causal events omit its healthy copies, so fetch this copy's separately
+	// The events passed in say nothing about healthy copies. Fetch those of the last restarted copy too, so that its restart
+	// can be explained.
+	if id := lastRestartedCopy(in.Apps, target); id != "" {
 		more, _ := mesh.Why(ctx, id)
 		causes = slices.Concat(causes, more.Events)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// followEvents adds the mesh's events to the History. After a broken connection it replays the recent events, and skips
-// those that it already has of each host.
+// followEvents streams the mesh's events into the History. After a reconnect, the agent sends the last hour again.
+// Duplicates are skipped by remembering the latest event seen from each host.
 func (w *watcher) followEvents(ctx context.Context) {
 	last := map[string]events.Event{} // by host
 	var retry sleep.Backoff
@@ -48,7 +48,7 @@ func (w *watcher) followUsage(ctx context.Context) {
 	for wait := time.Second; ; wait = pollInterval(w.input()) {
 		reading, cancel := context.WithTimeout(ctx, readTimeout)
 		at := time.Now()
-		now, _ := w.client.Usage(reading) // an agent of an earlier release has no usage
+		now, _ := w.client.Usage(reading) // ignore errors: older agents lack this API, and then no usage is shown
 		cancel()
 		rates, traffic := overview.Rates(before, now, at.Sub(then)), overview.TrafficRates(before, now, at.Sub(then))
 		w.update(func(in *overview.Input) { in.Usage, in.Traffic = rates, traffic })
@@ -79,8 +79,8 @@ func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 	}
 }
 
-// lastOutput returns the last lines of a failed version's output, or nothing if the output is gone with its copy or its
-// host. The failure's reason still quotes one line of it.
+// lastOutput returns the last log lines of a failed version. It returns nothing if the logs have disappeared along with the
+// copy or its host. That is acceptable, because the rollout's error message includes one log line anyway.
 func (w *watcher) lastOutput(ctx context.Context, f overview.Failure) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

@@ -10,7 +10,8 @@ import (
 // quickPlans is how many what-if plans are requested without a pause between them.
 const quickPlans = 5
 
-// followRisks recomputes which hosts are single points of failure, whenever a calm mesh's hosts or copies have changed.
+// followRisks recomputes which hosts are single points of failure whenever hosts or copies have changed. It does so only
+// while the mesh is healthy and no rollout is running.
 func (w *watcher) followRisks(ctx context.Context) {
 	for awaitSignal(ctx, w.readRisks) {
 		in := w.input()
@@ -25,8 +26,8 @@ func (w *watcher) followRisks(ctx context.Context) {
 	}
 }
 
-// findRisks asks the leader to plan the loss of each host that might stop an app. It gives up when the hosts or copies
-// change.
+// findRisks finds the hosts that are single points of failure. For each candidate, it asks the leader to simulate losing
+// that host. It returns false if a request fails, or if hosts or copies change in the meantime.
 func (w *watcher) findRisks(ctx context.Context, in overview.Input) (overview.Risks, bool) {
 	risks, hosts := overview.Candidates(in)
 	for i, host := range hosts {

@@ -135,14 +135,16 @@ func (w *watcher) readLocal(ctx context.Context) {
 	}
 
 	switch {
-	case ctx.Err() != nil: // the leader has answered after all
+	case ctx.Err() != nil: // cancelled, normally because the leader's answer has arrived: discard this fallback
 	case err != nil && reading.Err() != nil:
 		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: "it hangs, or its host is overloaded"} })
 	case err != nil:
 		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: err.Error()} })
 	default:
 		w.update(func(in *overview.Input) {
-			if !isLeaderless(*in) { // do not replace an answer from the reachable hosts, which has more information
+			// Use this agent's view only as a last resort. If the overview already shows a status merged from all reachable
+			// hosts, keep that.
+			if !isLeaderless(*in) {
 				in.Agent, in.Hosts, in.Fault = agent, withLastKnownHostDetails(hosts, in.Hosts), &overview.Fault{NoLeader: true}
 			}
 		})

@@ -59,7 +59,7 @@ func (w *watcher) update(change func(in *overview.Input)) {
 	wakeup.Send(w.changed)
 }
 
-// input returns the current input. Only update and build may use its History.
+// input returns a shallow copy of the current input. Callers must not touch its History, which is shared and needs w.mu.
 func (w *watcher) input() overview.Input {
 	w.mu.Lock()
 	defer w.mu.Unlock()

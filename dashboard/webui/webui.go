@@ -25,7 +25,8 @@ type Config struct {
 	Client *client.Client
 	Port   uint16 // 0: any free one
 	Write  bool   // the dashboard may restart, stop, start, roll back and thaw
-	// Used, if set, is called with a new one-time URL when a browser has used the previous one.
+	// Used is an optional callback that runs after each login. A login URL works only once, so the callback receives the
+	// next one.
 	Used func(next string)
 }
 

@@ -18,7 +18,7 @@ const AcceptAll = "all"
 
 // Options control how a project is converted, and describe the mesh and the local files around it.
 type Options struct {
-	Set string // name of the set that the apps belong to; default: SetName of the project's name
+	Set string // name under which the apps are applied together; default: derived from the project name
 	// Earlier selects the legacy conversion, for a project that an earlier release deployed. The apps are then named like
 	// their services, use the host's network, and have no files, secrets or shared volumes.
 	Earlier bool
@@ -27,16 +27,16 @@ type Options struct {
 	HostNetwork bool
 	// Dev marks a development mesh. There the user need not confirm, with --accept, that the apps run on the host's network.
 	Dev bool
-	// BelowLineage is set if a voter of the mesh runs an older release that lacks these fields: "local" of a port,
-	// update.order, and "keep_first", "file", "owner" and "mode" of a volume. The conversion then avoids them.
+	// BelowLineage makes the conversion avoid fields that older releases do not support. Set it if any voter runs such a
+	// release. The fields are Port.Local, Update.Order, Volume.KeepFirst, Volume.File, Volume.Owner and Volume.Mode.
 	BelowLineage bool
 	// Direct means that the apps are applied at once, so the user cannot edit them first. The conversion then refuses a
 	// project with a key that it cannot honour, and Result has no HCL.
 	Direct bool
 	// Secrets makes the conversion write passwords into the HCL as plain text, instead of referring to secrets of the mesh.
 	Secrets bool
-	// CopyData lists the local data directories in Result.Data. Without it, the project is refused if such a directory
-	// has files.
+	// CopyData allows bind mounts of local directories that already contain data. They are returned in Result.Data, for the
+	// caller to copy into volumes. If CopyData is false, such a directory is an error.
 	CopyData bool
 	Accept   []string // unsupported Compose keys that the user agrees to drop; see Error.Keys
 	// Prune means that the apply deletes the apps of services that were removed from the Compose files.
@@ -45,7 +45,7 @@ type Options struct {
 	AllMounts bool
 
 	Apps       []Declared        // the apps that are already deployed in the mesh
-	SecretSets map[string]string // maps each secret of the mesh to the set that owns it; nil if not known
+	SecretSets map[string]string // maps each secret in the mesh to the project that owns it; nil if unknown
 
 	// Dir and Home are the absolute paths of the project's directory and of the user's home directory.
 	Dir, Home string
@@ -187,7 +187,8 @@ func (p *project) reportProjectFindings() {
 	}
 }
 
-// finish returns the result, or the findings that refuse the project.
+// finish validates the converted apps and returns the result. If the conversion has hit fatal problems, it returns them as
+// an error instead.
 func (p *project) finish() (Result, error) {
 	if p.hasTooManyFindings() {
 		return Result{}, refuse(model.Pos{}, "more than %d entries have no equivalent; split the project", maxNotes)

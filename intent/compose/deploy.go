@@ -47,8 +47,8 @@ func readReplicas(s *service, n *model.Node) {
 	}
 }
 
-// readCPUs converts a CPU limit. The legacy conversion (Options.Earlier) also reserves that much CPU; readMemory treats
-// memory the same way.
+// readCPUs converts a CPU limit. For a project that an older release deployed (Options.Earlier), it also reserves that much
+// CPU, as that release did.
 func readCPUs(s *service, n *model.Node) {
 	cores, err := strconv.ParseFloat(n.Text, 64)
 	switch {

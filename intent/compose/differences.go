@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// This file handles differences from Docker: behaviour that a copy lacks, or gets only if the project uses it.
+// This file handles the ways in which a deployed service behaves differently than under Docker, mostly by warning the user.
 
 // readTerminal notes that tty and stdin_open are left out. Under Docker they keep a shell alive.
 func readTerminal(s *service, n *model.Node) {
@@ -46,7 +46,9 @@ func (s *service) containerName() string {
 
 	name := p.model.Name + "-" + s.source.Key + "-1"
 	for _, n := range s.deployed.Networks {
-		if n.External && !slices.Contains(n.Aliases, name) { // an API token that is confined to one set cannot add an alias to an external network
+		// Do not add a new alias on an external network. A user whose token is limited to this project would not be allowed
+		// to apply it.
+		if n.External && !slices.Contains(n.Aliases, name) {
 			return ""
 		}
 	}

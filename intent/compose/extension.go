@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// readProjectExtension converts the backup targets, notifications, reflexes, host blocks and the ingress in the project's
-// x-ganglion key. The first three get the project's name as a prefix, so that one file can serve several projects.
+// readProjectExtension converts the project-level x-ganglion keys: backup_target, notify, reflex, host and ingress. Names
+// under the first three are prefixed with the project's name, so that one file can serve several projects.
 func (p *project) readProjectExtension() {
 	own := p.model.Root.Get(model.Extension)
 	for _, n := range own.Get("backup_target").All() {
@@ -55,7 +55,8 @@ func (p *project) readProjectExtension() {
 // actionsOnApps are the actions whose target is an app.
 var actionsOnApps = []string{"restart", "stop", "signal", "throttle", "evict"}
 
-// readReflex reads a reflex. Its scope and its actions may name services in place of apps.
+// readReflex decodes one automation rule from x-ganglion.reflex. Service names in its scope and actions are translated to
+// app names.
 func (p *project) readReflex(n *model.Node) (rule intent.Reflex, ok bool) {
 	rule.Name, ok = n.Key, decodeBlock(p, n, &rule)
 	if name, isCopy := strings.CutPrefix(rule.Scope, "copy:"); isCopy && p.serviceByName[name] != nil {

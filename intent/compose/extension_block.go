@@ -69,8 +69,8 @@ func (b *generatedHCL) addLine(from *model.Node, text string) {
 	b.lines, b.sources = append(b.lines, text), append(b.sources, from)
 }
 
-// addEntries appends the HCL lines for the entries of the mapping n, whose struct type is t. Package model has already
-// checked their keys and forms.
+// addEntries appends one HCL attribute or block for each entry of a YAML mapping. The struct type determines the syntax. The
+// keys and value types were already validated when the Compose file was loaded.
 func (b *generatedHCL) addEntries(n *model.Node, t reflect.Type) {
 	for _, f := range fields.Of(t) {
 		e := n.Get(f.Key)
@@ -99,7 +99,9 @@ func actionList(n *model.Node) string {
 	for _, item := range n.Items {
 		call := item.Text
 		if _, problems := hclsyntax.ParseExpression([]byte(call), "", hclv2.InitialPos); problems.HasErrors() || strings.ContainsAny(call, "\r\n") {
-			call = hclString(call) // quote a malformed call, so that it fails at its own line and cannot end the list
+			// Quote a malformed call. Otherwise a stray "]" or newline could break the generated HCL, and the error would
+			// point to the wrong line.
+			call = hclString(call)
 		}
 		calls = append(calls, call)
 	}

@@ -23,8 +23,8 @@ func (p *project) declareMirrorsAndBackups() {
 	p.runSteps(noteHostDirsWithoutBackup)
 }
 
-// resolveBackupTarget replaces the name of a backup target that the project declares by its name in the mesh. Any other
-// name already refers to a target of the mesh, and stays.
+// resolveBackupTarget adds the project's prefix to Backup.To if the project itself declares that target. Any other name
+// refers to an existing target in the mesh, and is left alone.
 func resolveBackupTarget(p *project, b *intent.Backup) {
 	if p.model.Root.Get(model.Extension, "backup_target", b.To) != nil {
 		b.To = p.declaredName(b.To)
@@ -51,8 +51,9 @@ func (k mirrorOrBackupConverter[T]) declare(p *project) {
 	}
 }
 
-// blocksByVolume returns the mirror or backup blocks on mounts and on named volumes, keyed by the service and the
-// volume that own the files.
+// blocksByVolume collects the mirror or backup settings that are written on individual mounts and named volumes. The result
+// is keyed by service and then by volume name. Settings for a shared volume are filed under the service that stores its
+// data.
 func (k mirrorOrBackupConverter[T]) blocksByVolume(p *project) map[*service]map[string]*model.Node {
 	found := map[*service]map[string]*model.Node{}
 	p.runSteps(func(s *service) {
@@ -115,9 +116,9 @@ func (s *service) dataVolumes() []string {
 	return slices.DeleteFunc(s.app.OwnVolumes(), func(name string) bool { return s.app.Volumes[name].Path == "" })
 }
 
-// volumesForAppWideSetting returns the volumes on which to set a mirror or backup that covers the whole app. These are the volumes
-// that already have the setting in the mesh, or else the app's first volume. A deployed volume is preferred to a new one,
-// which a rollback would remove.
+// volumesForAppWideSetting chooses where to declare an app's mirror or backup. The setting is a field of a volume, although
+// it covers the whole app. It stays on the volumes that have it now. If none does, one volume is picked, preferably an
+// already deployed one, because a rollback would remove a new one.
 func (k mirrorOrBackupConverter[T]) volumesForAppWideSetting(s *service) (names []string) {
 	own := s.app.OwnVolumes()
 	for _, name := range own {
@@ -158,7 +159,7 @@ func (k mirrorOrBackupConverter[T]) volumeSetter(value *T, volumes []string) fun
 // allowed to store the mirror.
 func (k mirrorOrBackupConverter[T]) keepDeployedSetting(s *service) {
 	var value *T
-	for _, v := range s.deployed.Volumes { // all volumes that declare a mirror, or a backup, declare the same one
+	for _, v := range s.deployed.Volumes { // any volume will do: the setting is identical on all that have it
 		value = cmp.Or(value, *k.field(&v))
 	}
 	volumes := k.volumesForAppWideSetting(s)
@@ -180,7 +181,8 @@ func (k mirrorOrBackupConverter[T]) keepDeployedSetting(s *service) {
 	s.note(s.source.Pos, "the app keeps its %s, which the file does not declare; to end it, write %s: {%[1]s: false}", k.key, model.Extension)
 }
 
-// noteHostDirsWithoutBackup notes each writable host directory of a service that has a backup, because the backup does not cover it.
+// noteHostDirsWithoutBackup warns that backups do not include writable directories mounted from the host. It does nothing
+// unless backups are configured for the service.
 func noteHostDirsWithoutBackup(s *service) {
 	n := cmp.Or(s.source.Get(model.Extension, "backup"), s.project.model.Root.Get(model.Extension, "backup"))
 	if _, saved := s.app.Backup(); !saved && (n == nil || n.Off()) {

@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// readPortsAndChecks converts x-ganglion.port and x-ganglion.check. It applies both in one change, because a port with
-// "of" and the check that selects it are valid only together.
+// readPortsAndChecks converts x-ganglion.port and x-ganglion.check. Both are applied in one step, because they can depend on
+// each other: a forwarding port (Port.Of) is valid only if a check refers to it.
 func readPortsAndChecks(s *service) {
 	ports, checks := s.source.Get(model.Extension, "port"), s.source.Get(model.Extension, "check")
 	if ports.Empty() && checks.Empty() {
@@ -41,9 +41,9 @@ func readPortsAndChecks(s *service) {
 	}
 }
 
-// portNameForExtension returns the name of the existing port that the x-ganglion.port block n adds settings to. Among the ports from
-// the Compose keys "ports" and "expose", that is the one with the block's name, or else the first with the block's port
-// number. If there is none, it returns the block's name.
+// portNameForExtension finds the port that an x-ganglion.port entry configures, among those from the Compose keys "ports"
+// and "expose". It matches by name first, then by port number. Without a match the entry declares a new port, and its own
+// name is returned.
 func (s *service) portNameForExtension(blocks, n *model.Node) string {
 	if _, ok := s.app.Ports[n.Key]; !ok {
 		for _, name := range slices.Sorted(maps.Keys(s.app.Ports)) {

@@ -12,19 +12,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lending"
 )
 
-// A named volume belongs to the project, but its files lie in the directory of one app. If that app's service no longer
-// mounts the volume while another service does, the app keeps the files and shares ("lends") them. So no file is
-// copied, and the mirror and the backups stay as they are.
+// A Compose named volume belongs to the project, but ganglion stores its data with one app. The user may later move the
+// mount from that service to another one. The first app then goes on storing the data and shares it with the second. No file
+// is copied, and the mirror and the backups stay as they are.
 
-// wasHandedOver reports whether the deployed volume v mounts another volume whose owning app no longer uses it, and keeps it
-// only for other apps.
+// wasHandedOver reports whether a deployed volume was taken over from another app. That app still stores the data, but has
+// stopped using it.
 func (p *project) wasHandedOver(name string, v intent.Volume) bool {
 	app, lent, borrows := v.Lender(name)
 	return borrows && slices.ContainsFunc(p.Apps, func(d Declared) bool { return d.Spec.Name == app && lending.IsOnlyLent(d.Spec.Volumes[lent]) })
 }
 
-// writesHandedOverVolume reports whether the service writes to a volume that its owning app no longer uses, and keeps only
-// for other apps.
+// writesHandedOverVolume reports whether the service writes to a volume that it has taken over from another app. That app
+// still stores the data, but has stopped using it.
 func (s *service) writesHandedOverVolume() bool {
 	for _, v := range s.app.Volumes { // order does not matter
 		if owner, name := s.volumeOwnerAt(v.Path); owner != nil && !v.ReadOnly && lending.IsOnlyLent(owner.app.Volumes[name]) {
@@ -34,14 +34,15 @@ func (s *service) writesHandedOverVolume() bool {
 	return false
 }
 
-// ownedVolume identifies a deployed volume that holds its own data, by its app and its name.
+// ownedVolume identifies the deployed app and volume in which some data is stored.
 type ownedVolume struct {
 	app  intent.App
 	name string
 }
 
-// mountsKeptForOtherApps handles named volumes whose data is in a deployed app that no longer mounts them, while other services do.
-// It returns an extra mount for each, so that the app keeps the volume and shares it.
+// mountsKeptForOtherApps prevents data loss when a named volume moves from one service to another. The data is still stored
+// with the old service's app. The result is an extra mount for each such volume, which makes that app retain the data and
+// share it.
 func (p *project) mountsKeptForOtherApps(mounts []*mount) (extra []*mount) {
 	users := map[string][]*mount{} // the mounts of each named volume, by the volume's name
 	for _, m := range mounts {
@@ -67,9 +68,9 @@ func (p *project) mountsKeptForOtherApps(mounts []*mount) (extra []*mount) {
 	return extra
 }
 
-// findOwnedVolume finds the deployed volume that holds the data of a Compose named volume. users are the mounts of the named
-// volume. If one of them already mounts a deployed volume through "from", that is the result. Otherwise it is the project's
-// unmounted volume of the same name, if there is exactly one.
+// findOwnedVolume finds where the data of a Compose named volume is stored now. If one of its mounts is already deployed
+// with Volume.From, that reference gives the answer. Otherwise the project must have exactly one deployed volume of the same
+// name that its app has stopped mounting.
 func (p *project) findOwnedVolume(volume string, users, mounts []*mount) (_ ownedVolume, found bool) {
 	var candidates []ownedVolume
 	for _, d := range p.Apps {
@@ -99,9 +100,9 @@ func (p *project) isInactive(a intent.App) bool {
 	return slices.ContainsFunc(p.model.Inactive, func(n *model.Node) bool { return n.Key == a.Service })
 }
 
-// serviceHoldingVolume returns the service whose app holds the given deployed volume; user is a mount that needs the volume. If the
-// Compose files no longer have that service, serviceHoldingVolume adds one without copies. It returns nil if the app is to keep running
-// unchanged.
+// serviceHoldingVolume returns the service that stores the data which a mount needs. If that service was removed from the
+// Compose files, a placeholder service with zero copies is added to retain the data. The result is nil if the removed
+// service's app should keep running unchanged.
 func (p *project) serviceHoldingVolume(owned ownedVolume, user *mount) *service {
 	app, volume := owned.app, owned.app.Volumes[owned.name]
 	if i := slices.IndexFunc(p.services, func(s *service) bool { return s.deployed.Name == app.Name }); i >= 0 {
@@ -122,8 +123,8 @@ func (p *project) serviceHoldingVolume(owned ownedVolume, user *mount) *service 
 		return nil
 	}
 
-	// The app stays, without copies, only to keep the files of the volume. It names its image by digest and not by tag.
-	// Otherwise another service could fall back to this image as the last known one for that tag.
+	// The app stays with zero copies, only to retain the volume. Refer to its image by digest. When a tag cannot be pulled,
+	// apply falls back to a deployed image with that tag, and it must not pick this outdated one.
 	run := intent.Run{Image: cmp.Or(app.Run.Digest, app.Run.Image), Digest: app.Run.Digest, Layers: app.Run.Layers, Command: app.Run.Command[:min(len(app.Run.Command), 1)], User: app.Run.User, Network: intent.NetworkNone}
 	s := &service{
 		project: p, source: &model.Node{Pos: user.at, Key: app.Service}, deployed: app, onlyHoldsVolume: true,

@@ -39,9 +39,9 @@ func (s *service) deployedWithHostAccess() bool {
 	return s.hadHostNetwork() || usesHostGateway(s.deployed)
 }
 
-// groupOnHostNetwork places the services with network_mode: host on one host, because they reach each other at
-// 127.0.0.1. Services that reach them at host-gateway join the group. Deployed apps that run apart stay apart, because
-// a group would move them.
+// groupOnHostNetwork places services on one host if they rely on being on the same machine. Services with network_mode: host
+// connect to each other at 127.0.0.1, and other services connect to those through host-gateway. An app that is already
+// deployed separately is left alone, so that it does not have to move.
 func (p *project) groupOnHostNetwork() {
 	members := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool {
 		return s.app.PerHost || s.hasNoCopies() || !usesHostGateway(s.app) && !s.wantsHostNetwork() || s.wantsHostNetwork() && s.app.Copies() > 1
@@ -71,8 +71,8 @@ func (p *project) groupOnHostNetwork() {
 	}
 }
 
-// choosePlacementAnchor picks the service that all other members of a host-network group name in place.with. The choice is the same at
-// each apply.
+// choosePlacementAnchor picks one of the services that must share a host. The others are then placed next to it, through
+// place.with. The choice is stable from one apply to the next.
 func choosePlacementAnchor(members []*service) *service {
 	named := func(s *service) bool {
 		return slices.ContainsFunc(members, func(o *service) bool { return slices.Contains(o.deployed.Place.With, s.app.Name) })
@@ -111,9 +111,9 @@ func (s *service) cannotShareHostWith(o *service) bool {
 		slices.ContainsFunc(slices.Collect(maps.Values(s.app.Ports)), func(p intent.Port) bool { return portNameOf(o, p.Static) != "" })
 }
 
-// dedupeImagePortsInGroup sets NoExpose on s if another service of its host-network group has the same image, and should get
-// the ports that the image exposes. If both took them, no host could run the group. The ports go to a service that declares
-// ports or routes, or else to one that is already deployed with them, or else to one that runs the image's default command.
+// dedupeImagePortsInGroup prevents port conflicts between services that run the same image on one host's network. By default
+// each would reserve the image's EXPOSE ports, so all but the likeliest server get NoExpose. A service keeps its ports if it
+// declares ports or routes, or is already deployed with them. Next in line is one that runs the image's default command.
 func dedupeImagePortsInGroup(s *service, members []*service) {
 	rank := func(s *service) int {
 		return slices.Index([]bool{len(s.app.Ports)+len(s.app.Routes) > 0, s.hadHostNetwork() && !s.deployed.Run.NoExpose, !s.hasOwnCommand(), true}, true)

@@ -86,8 +86,9 @@ func imagePort(s *service) int {
 // hasOwnCommand reports whether the service replaces the command of its image.
 func (s *service) hasOwnCommand() bool { return len(s.app.Run.Command)+len(s.app.Run.Args) > 0 }
 
-// avoidImagePortConflict keeps a worker service from taking the ports of a server with the same image. An app without ports
-// gets those of its image, and the two could then never share a host.
+// avoidImagePortConflict handles services that use the same image, such as a web server and its background worker. By
+// default both would reserve the image's EXPOSE ports, and could not run on one host. It sets NoExpose if this service looks
+// like the worker, and otherwise only warns.
 func avoidImagePortConflict(s *service) {
 	if len(s.app.Ports) > 0 || s.app.Once || s.hasNoCopies() || s.app.Run.Image == blankImage {
 		return

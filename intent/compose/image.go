@@ -74,8 +74,7 @@ func readBuild(s *service, n *model.Node) {
 			}
 		}
 	}
-	// perValue returns a reader that adds the option once for a scalar, for each item of a list, or for each pair of a
-	// mapping.
+	// perValue returns a reader that repeats a builder option for each value of the key, as in --label=a=1 --label=b=2.
 	perValue := func(option string) keyReader {
 		return func(_ *service, n *model.Node) {
 			if n.Scalar {
@@ -108,8 +107,9 @@ func readBuild(s *service, n *model.Node) {
 	}
 }
 
-// buildArg returns the value of a build argument. A build cannot use secrets of the mesh, and the mesh never sees the
-// arguments. So a password is blanked only when the result is printed as HCL.
+// buildArg returns the value of a build argument. A password is masked when the result is printed as HCL, unless
+// Options.Secrets is set. When the project is applied directly, the password is passed on, because only the local builder
+// sees it.
 func buildArg(s *service, n *model.Node) string {
 	if p := s.project; p.hasPassword(n) && !p.Direct && !p.Secrets {
 		s.note(n.Pos, "build argument %s looks like a password; --secrets prints it", clip.Quoted(n.Key))

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// KeptValue is a stand-in value for the variables that KeptVariables returns. It makes the apps keep the secret that
-// the mesh already has.
+// KeptValue is a marker that means "reuse the stored secret". Assign it to each variable that KeptVariables returns. The
+// converted apps then refer to the existing secret in the mesh, and its value is not overwritten.
 const KeptValue = "kept-by-the-mesh-5d41402abc4b2a76"
 
 // KeptVariables returns the variables that are unset now, but whose earlier values the project's deployed apps use as
@@ -25,7 +25,7 @@ func KeptVariables(m *model.Project, o Options) (names []string) {
 				continue
 			}
 			if converted == nil {
-				result, _ := Apps(m, o) // on an error the result has no secrets, so every secret counts as lost
+				result, _ := Apps(m, o) // after an error the result is empty, so all stored secrets are reused
 				converted = &result
 			}
 			if p.losesSecret(d.Spec, variable, *converted) {
@@ -37,8 +37,8 @@ func KeptVariables(m *model.Project, o Options) (names []string) {
 	return names
 }
 
-// losesSecret reports whether applying next would take from a deployed app the secret that holds a variable's value. A
-// secret that is merely named like the variable, and comes from an env_file or from the Compose key "secrets", is not lost.
+// losesSecret reports whether the new conversion drops a deployed app's use of the secret that stores a Compose variable. It
+// returns false for a secret that only has a similar name and comes from an env_file or the Compose key "secrets".
 func (p *project) losesSecret(deployed intent.App, variable string, next Result) bool {
 	secret := p.secretOfVariable(deployed, variable)
 	i := slices.IndexFunc(next.Intents.Apps, func(a intent.App) bool { return a.Name == deployed.Name })

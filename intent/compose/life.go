@@ -119,7 +119,8 @@ func looksLikeJob(s *service, policy string) bool {
 	case !slices.Contains(neverPolicies, policy), imagePort(s) > 0 && !s.hasOwnCommand():
 		return false
 	}
-	// An explicit restart: "no" marks a job only if other services of the project are always restarted.
+	// If other services are set to always restart, an explicit restart: "no" suggests that this one is meant to exit.
+	// Otherwise it may just be the author's habit.
 	return slices.ContainsFunc(s.project.services, func(o *service) bool {
 		return slices.Contains(alwaysPolicies, restartPolicyNode(o).String())
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// A copy on the network of its host cannot resolve the names of services. This file replaces them by
-// references, for Options.HostNetwork.
+// On the host's network (Options.HostNetwork), Compose service names do not resolve. This file therefore rewrites addresses
+// such as db:5432 to placeholders such as ${app.db.pg}, which the mesh fills in.
 
 // serviceAddress is an occurrence of a service's hostname, with an optional port, in a command or a variable.
 type serviceAddress struct {
@@ -31,11 +31,11 @@ var hostCandidate = lazyregexp.New(`(?:([A-Za-z][\w+.-]{0,30})://)?([^\s/@,=]{0,
 // hostOption matches text that ends in an option whose value is a hostname, such as -h, --host or host=.
 var hostOption = lazyregexp.New(`(?i)(?:(?:^|\s)(?:-h|--[a-z-]*host)\s+|host=)$`)
 
-// findAddresses finds the hostnames of services in text, except within paths and longer words. before is the previous
-// word of a command.
+// findAddresses finds the hostnames of services in a text, except within paths and longer words. For a command argument,
+// previousArg lets it recognize forms such as "-h db".
 func findAddresses(p *project, before, text string) (found []serviceAddress) {
 	if p.searchedBytes += len(text); p.searchedBytes > intent.MaxSpec {
-		return nil // too much text to search; Apps will refuse the project as too large
+		return nil // too much text to search; the conversion fails later with a size error
 	}
 
 	for _, m := range hostCandidate().FindAllStringSubmatchIndex(text, -1) {
@@ -86,9 +86,9 @@ var (
 // meshDNSName returns the DNS name of the app's service address, assuming that the mesh has the default name, main.
 func meshDNSName(s *service) string { return s.app.Name + ".main.internal" }
 
-// rewriteServiceAddresses replaces the addresses of other services in text by references such as ${app.db.pg}. It notes the names that
-// it cannot replace with certainty. field is the key or the variable that holds the text. In a command, before is the
-// word that precedes the text.
+// rewriteServiceAddresses replaces addresses of other services, such as db:5432, with placeholders such as ${app.db.pg}.
+// Where it is unsure, it leaves the text alone and warns the user. fieldName is the Compose key or variable that holds the
+// text. previousArg is the preceding command argument, if any.
 func rewriteServiceAddresses(s *service, at model.Pos, field, before, text string) string {
 	var out strings.Builder
 	done := 0
@@ -125,9 +125,9 @@ func referenceForAddress(s *service, at model.Pos, field string, a serviceAddres
 	return ""
 }
 
-// ensureHostReference returns the text that replaces the other service's hostname where s names no port: usually a reference to that
-// service's IP address. The program can add its default port, because all ports of an app share one service address and keep
-// their static numbers there.
+// ensureHostReference returns the replacement for a service's hostname that appears without a port, as in DB_HOST=db. This
+// is usually a placeholder for that service's IP address. A client that connects to a default port still works, because the
+// service's fixed port numbers are also valid at that address.
 func ensureHostReference(s, other *service, at model.Pos, field string) string {
 	other.isNeeded, other.isReached = true, true
 	if number := imagePort(other); number > 0 && len(other.app.Ports) == 0 {
@@ -156,7 +156,7 @@ func ensureServicePort(s, other *service, at model.Pos, number int) string {
 	return name
 }
 
-// servicePort returns the name of the port with that number at the service address, or "".
+// servicePort returns the name of the port that clients reach by connecting to the service at this number, or "".
 func servicePort(s *service, number int) string {
 	for name, p := range s.app.Ports {
 		if p.Service == number && p.TCP() {

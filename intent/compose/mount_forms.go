@@ -23,8 +23,9 @@ const (
 	asBind   = "bind"   // a real bind mount of the host's path
 )
 
-// propagateMountOverrides validates the x-ganglion.as of each mount, and copies it to the other mounts of the same path.
-// asBind also spreads to mounts below that path, so that they still show the same files.
+// propagateMountOverrides makes mounts of the same path convert in the same way. A user can override how one mount is
+// converted, as in x-ganglion: {as: bind}. The override is validated and copied to the other mounts of that path. The choice
+// "bind" also applies to its subpaths, so that all mounts see the same files.
 func propagateMountOverrides(all []*mount) {
 	for _, m := range slices.DeleteFunc(slices.Clone(all), func(m *mount) bool { return m.chosenForm == "" }) {
 		switch {
@@ -49,8 +50,8 @@ func propagateMountOverrides(all []*mount) {
 // settingsPath matches the paths of configuration files, which programs usually only read.
 var settingsPath = lazyregexp.New(`/etc/|\.d/|\.(conf|cnf|env)$`)
 
-// becomesSingleFileVolume reports whether a bind-mounted local file is converted to a volume with just that file. One
-// that is already deployed as a file of the app stays so, unless the user chooses another form.
+// becomesSingleFileVolume reports whether a bind-mounted local file should become a volume that holds only that file. If it
+// is already deployed as an App.Files entry, it is not converted unless the user asks for that.
 func (m *mount) becomesSingleFileVolume(all []*mount) bool {
 	s := m.service
 	alone := !s.app.PerHost && s.app.Copies() <= 1 && !slices.ContainsFunc(all, func(o *mount) bool { return o != m && o.store == m.store })
@@ -106,8 +107,8 @@ func describeMountAt(a intent.App, target string, local bool) (form string, lose
 	return "", false
 }
 
-// describeMounts returns Result.Mounts: a note for each service, and one that lists the local paths which the apps'
-// writes will not reach.
+// describeMounts tells the user what each service's mounts were converted to, for Result.Mounts. A final note lists the bind
+// mounts whose files are now copied, so that writes by the app do not change the local originals.
 func (p *project) describeMounts() (notes []Note) {
 	addNote := func(n Note, format string, args ...any) {
 		n.Text = textfile.Escaped(fmt.Sprintf(format, args...))
@@ -149,8 +150,8 @@ func (m *mount) displayName() string {
 	return clip.Quoted(cmp.Or(m.source, m.target))
 }
 
-// sharedUnderDocker reports whether the mount became a volume whose files Docker would have shared with other projects.
-// other describes those projects for a note, or names an app with a volume of the same name.
+// sharedUnderDocker detects a mount that Docker could share between projects, but that has become a volume private to this
+// one. It also returns a phrase for the warning, such as "other projects that name it".
 func (p *project) sharedUnderDocker(m *mount) (other string, ok bool) {
 	if m.kind == kindVolume && !m.isGloballyNamed || m.kind == kindBind && pathtree.Within(m.store, "bind:"+p.Dir) {
 		return "", false

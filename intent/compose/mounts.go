@@ -36,9 +36,11 @@ type mount struct {
 
 	chosenForm      string // the value of x-ganglion.as, or ""
 	noCopy          bool
-	isSingleFile    bool   // the source is one file, which becomes a volume
-	isGloballyNamed bool   // the volume is external or explicitly named, so other projects can use it
-	lentVolume      string // only for a mount added by mountsKeptForOtherApps: the deployed volume kept for other apps
+	isSingleFile    bool // the source is one file, which becomes a volume
+	isGloballyNamed bool // the volume is external or explicitly named, so other projects can use it
+	// retainedVolume names a deployed volume that the app must retain because other apps use its data. Only
+	// mountsKeptForOtherApps sets it.
+	lentVolume string
 }
 
 func cleanPath(p string) string {
@@ -209,7 +211,8 @@ func declareLocalBindMount(m *mount, all []*mount) (volume bool) {
 	m.local, err = s.project.Examine(source)
 	missing := errors.Is(err, fs.ErrNotExist)
 
-	// A path without files also counts as written if a service writes to a directory above it.
+	// Check whether any service can write to this path. If the path is empty or missing, a writable mount of a parent
+	// directory counts too.
 	written := slices.ContainsFunc(all, func(o *mount) bool { return o.isWritable() && o.store == m.store }) ||
 		m.local.Files == 0 && slices.ContainsFunc(all, func(o *mount) bool { return o.isWritable() && pathtree.Within(m.store, o.store) })
 	chosen := m.chosenForm == asData || m.chosenForm == asSource
@@ -283,8 +286,9 @@ func declareHostPath(m *mount, source string) bool {
 	return declared && !zone && !systemPath().MatchString(source) && !s.app.PerHost
 }
 
-// pinAppsUsingHostPaths keeps each app that writes to a host directory on that host, by giving the app a volume. It places the
-// other users of the directory on the same host.
+// pinAppsUsingHostPaths stops an app that writes to a host directory from being moved away from its files. An app with a
+// volume stays on its host, so the writer gets an empty volume if it has none. Other apps that mount the directory are
+// placed with the writer.
 func pinAppsUsingHostPaths(mounts []*mount) {
 	for _, w := range mounts {
 		writer := w.service

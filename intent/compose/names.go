@@ -13,7 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// SetName returns the name of the set that holds a project's apps: the project's name, shortened if it is too long.
+// SetName returns the name under which a project's apps are applied together: the project's name, shortened if it is too
+// long.
 func SetName(project string) string {
 	if len(project) > intent.MaxName {
 		return withHashSuffix(project, project)
@@ -28,7 +29,8 @@ func sanitizeName(text string) string {
 	return strings.Trim(notInNames().ReplaceAllString(strings.ToLower(text), "-"), "-")
 }
 
-// withHashSuffix returns a valid name that consists of name, shortened if needed, and a hash of identity.
+// withHashSuffix appends a short hash to a base name, as in shop-db-3fa9c1. The base is sanitized and shortened so that the
+// result is a valid name.
 func withHashSuffix(name, identity string) string {
 	sum := sha256.Sum256([]byte(identity))
 	name = sanitizeName(name)
@@ -85,7 +87,8 @@ func (p *project) createServices(list []*model.Node) {
 		p.addHostname(n.Key, s)
 	}
 
-	// The apps that then remain unmatched belong to services that were removed or renamed.
+	// Set aside the apps of services in inactive profiles. Any deployed app still without a service then belongs to one that
+	// was removed or renamed.
 	for _, n := range p.model.Inactive {
 		delete(unmatched, n.Key)
 	}

@@ -131,8 +131,8 @@ func readNetwork(s *service, n *model.Node) (name string, network intent.Network
 	return name, network
 }
 
-// readFixedAddress reports a fixed IP address, which the mesh cannot assign. The user must accept the difference only
-// if the project uses the address elsewhere.
+// readFixedAddress warns that a static IP address is ignored, because the mesh assigns addresses itself. If the address also
+// appears elsewhere in the project, something probably relies on it, so the user must confirm with --accept.
 func readFixedAddress(s *service, n *model.Node) {
 	var uses func(*model.Node) bool
 	uses = func(other *model.Node) bool {

@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// maxNotes limits the findings, and so the work on a project that is full of mistakes. maxCauses limits the lines of an
-// Error.
+// maxNotes is the number of warnings and errors after which the conversion gives up. maxCauses is the number of them that an
+// Error prints.
 const (
 	maxNotes  = 3000
 	maxCauses = 20
@@ -41,8 +41,8 @@ func (n Note) String() string {
 // Error lists the causes for which a project is refused.
 type Error struct {
 	Causes []Note
-	// Keys lists the Compose keys that must be added to Options.Accept for the project to be converted. It is empty if one
-	// of the causes is fatal.
+	// Keys lists the unsupported Compose keys that block the conversion. Adding them to Options.Accept lets it proceed
+	// without them. The list is empty if there is also an error that cannot be overridden.
 	Keys []string
 }
 
@@ -71,10 +71,10 @@ func refuse(at model.Pos, format string, args ...any) error {
 	return &Error{Causes: []Note{{Pos: at, Text: textfile.Escaped(fmt.Sprintf(format, args...))}}}
 }
 
-// finding is a note, with its effect on whether the project is refused.
+// finding is a warning or an error from the conversion. It adds to the message whether the problem blocks the apply.
 type finding struct {
 	Note
-	key   string // if set, the behaviour differs from Docker's, and the user has to accept this key
+	key   string // if set, an unsupported Compose key that the user must confirm with --accept
 	fatal bool   // the app cannot run
 }
 
@@ -89,7 +89,8 @@ func (r *report) hasTooManyFindings() bool { return len(r.findings) > maxNotes }
 
 var quotedString = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
 
-// addFinding records a finding. Callers quote the user's values, so that addFinding can mask them if their line has a secret.
+// addFinding records a warning or an error. If its source line contains a password, all double-quoted text in the arguments
+// is masked. Callers must therefore quote any value from the Compose file.
 func (r *report) addFinding(f finding, format string, args ...any) {
 	for i, arg := range args {
 		if text, ok := arg.(string); ok && r.secretLines[f.Pos] {
@@ -119,8 +120,8 @@ func (s *service) reportFatal(at model.Pos, format string, args ...any) {
 // noteIgnored records a key that is left out without a consequence.
 func (s *service) noteIgnored(key string) { put(&s.project.ignoredKeys, key, true) }
 
-// refusalError returns an *Error with the findings that are fatal or not accepted, or nil. Only a project that is
-// applied directly is refused, because the user can still edit printed HCL.
+// refusalError returns an *Error if there are fatal problems, or unsupported keys that the user has not accepted. It returns
+// nil when the conversion only prints HCL: the problems then appear as comments, for the user to fix before applying.
 func (p *project) refusalError() error {
 	var e Error
 	fatal := false

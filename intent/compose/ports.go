@@ -37,7 +37,8 @@ func protocolOf(text string) string {
 	return text
 }
 
-// readPorts converts a service's ports. It first rejoins the ranges that package model has expanded to single ports.
+// readPorts converts a service's ports. The Compose loader splits a range such as 8000-8010 into single ports, so these are
+// first merged back into a range.
 func readPorts(s *service, list *model.Node) {
 	var all []portMapping
 	for _, n := range list.All() {

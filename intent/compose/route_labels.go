@@ -99,8 +99,8 @@ func traefikRoutes(key string, labels map[string]*model.Node) (routes []route) {
 	return routes[:min(len(routes), maxSuggested)]
 }
 
-// traefikPortOf returns the port that the labels give to a Traefik service. If they give it none, but declare exactly one
-// other port, it returns that port.
+// traefikPortOf returns the backend port of a Traefik service from the container's labels. If that service has no port
+// label, but exactly one other service does, that port is used. Otherwise the result is 0.
 func traefikPortOf(service string, labels map[string]*model.Node) (number int) {
 	if n := labels["traefik.http.services."+service+".loadbalancer.server.port"]; n != nil {
 		return portNumber(n.Text)

@@ -81,7 +81,8 @@ func readRoute(s *service, n *model.Node) {
 	}
 }
 
-// addTo adds the route to the app of s, and its port if the app lacks it.
+// addTo adds the route to the app. If the route targets a container port that the app has not declared, that port is added
+// too.
 func (r route) addTo(s *service, a *intent.App) {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(a.Ports)), func(name string) bool {
 		return !a.Ports[name].TCP() || r.containerPort != 0 && a.Ports[name].Static != r.containerPort

@@ -79,7 +79,7 @@ func readEnvironment(s *service) {
 
 	env, places := map[string]string{}, map[string]model.Pos{}
 	for _, n := range list.All() {
-		if !n.Scalar { // a name without a value, which the caller's environment does not set either
+		if !n.Scalar { // skip a pass-through variable that is not set in the user's environment
 			continue
 		}
 		text := s.textWithSecrets(n)

@@ -23,8 +23,8 @@ var (
 	beforePassword = lazyregexp.New(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
 )
 
-// secretName returns the mesh-wide name for a secret of the project. It skips names that another set owns, and those
-// for which hasOtherValue is true.
+// secretName returns the mesh-wide name for a secret of the project. It avoids names that belong to another project, and
+// names that the callback reports as holding a different value.
 func (p *project) secretName(label string, hasOtherValue func(name string) bool) string {
 	return p.meshWideName(label, func(name string) bool {
 		set, exists := p.SecretSets[name]
@@ -37,8 +37,8 @@ func looksSecret(name, value string) bool {
 	return secretVariable().MatchString(name) && !settingName().MatchString(name) && !switchValue().MatchString(value) || secretValue().MatchString(value)
 }
 
-// findPasswords searches n and its descendants for values of variables that look like passwords, and adds them to
-// p.passwords. Within a command, the argument before is the preceding word.
+// findPasswords walks the YAML tree and records in p.passwords each interpolated value that looks like a password.
+// previousArg is the preceding command-line option, if any, so that "--password $X" is recognized.
 func (p *project) findPasswords(n *model.Node, before string) {
 	for _, part := range n.Parts {
 		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
@@ -60,8 +60,8 @@ func (p *project) hasPassword(n *model.Node) bool {
 	return slices.ContainsFunc(n.Parts, func(part model.Part) bool { return p.passwords[part] })
 }
 
-// markPasswordLines marks the lines with a password, and those of their parent keys within a service, so that notes
-// mask their values. It reports whether n contains a password.
+// markPasswordLines records which source lines contain a password, so that warnings about those lines do not print it. The
+// lines of the enclosing keys within the service are recorded too. It reports whether the node contains a password.
 func (p *project) markPasswordLines(n *model.Node, depth int) (found bool) {
 	found = p.hasPassword(n) || secretValue().MatchString(n.Text)
 	for _, child := range n.All() {
@@ -128,8 +128,8 @@ func (s *service) useSecret(at model.Pos, name string) string {
 	return intent.SecretValue(name)
 }
 
-// noteSecrets notes that passwords are visible to readers of the apps, or lists the secrets that the user must set
-// before applying the HCL.
+// noteSecrets tells the user how passwords were handled. If the printed HCL refers to secrets, it lists those that must be
+// set before applying. If passwords were left in plain text, it warns of that.
 func (p *project) noteSecrets() {
 	switch {
 	case !p.Direct && len(p.secrets) > 0:
@@ -142,7 +142,8 @@ func (p *project) noteSecrets() {
 	}
 }
 
-// readSecrets converts each secret of a service to a file with the value of a secret of the mesh.
+// readSecrets converts the Compose key "secrets" of a service. Each value is stored as a secret of the mesh, and appears in
+// the container as a file, by default in /run/secrets.
 func readSecrets(s *service, list *model.Node) {
 	for _, n := range list.All() {
 		name := n.Get("source").String()

@@ -14,13 +14,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// keyReader converts one key of a Compose mapping into the service's app.
+// keyReader is a function that converts one Compose key, and stores the result in the service's app.
 type keyReader func(*service, *model.Node)
 
-// keyReaders maps the keys of a mapping to their readers. nil marks a key that is read elsewhere.
+// keyReaders maps Compose keys to their conversion functions. nil marks a key that is converted elsewhere.
 type keyReaders map[string]keyReader
 
-// readKeys converts the entries of a mapping, and reports those without a reader. prefix is the path of the mapping.
+// readKeys converts the entries of a YAML mapping, and reports keys that have no conversion function as unsupported. prefix
+// is the path of the mapping.
 func (s *service) readKeys(n *model.Node, prefix string, known keyReaders) {
 	for _, e := range n.All() {
 		switch read, ok := known[e.Key]; {
@@ -33,12 +34,13 @@ func (s *service) readKeys(n *model.Node, prefix string, known keyReaders) {
 	}
 }
 
-// mappingReader returns the reader of a nested mapping with these keys.
+// mappingReader returns a function that converts a nested YAML mapping, such as deploy.resources, key by key.
 func mappingReader(prefix string, known keyReaders) keyReader {
 	return func(s *service, n *model.Node) { s.readKeys(n, prefix, known) }
 }
 
-// skipInLegacyConversion wraps the reader of a key that earlier releases left out. With Options.Earlier, the key only gets a note.
+// skipInLegacyConversion wraps the conversion of a key that older releases ignored. For a project that such a release
+// deployed (Options.Earlier), the key is still ignored, with a warning.
 func skipInLegacyConversion(read keyReader) keyReader {
 	return func(s *service, n *model.Node) {
 		if s.project.Earlier {
@@ -51,12 +53,14 @@ func skipInLegacyConversion(read keyReader) keyReader {
 
 const convertFirstHint = "an earlier release deployed the project; apply --convert adds it"
 
-// fieldReader returns the reader of a key that becomes a field of the app.
+// fieldReader returns a function that converts a Compose key by setting a field of the app. A value that makes the app
+// invalid is reported instead.
 func fieldReader(change func(a *intent.App, n *model.Node)) keyReader {
 	return func(s *service, n *model.Node) { s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { change(a, n) }) }
 }
 
-// acceptOnly returns a reader that accepts these values, which need no setting in the app, and reports any other.
+// acceptOnly handles a Compose key that ganglion cannot configure, such as runtime. The listed values match what ganglion
+// does anyway, and pass silently. Any other value is reported as unsupported.
 func acceptOnly(values ...string) keyReader {
 	return func(s *service, n *model.Node) {
 		if !slices.Contains(values, n.Text) && n.Text != "" {
@@ -147,7 +151,7 @@ func (s *service) changeIfValid(change func(*intent.App)) error {
 		return nil // the project is refused anyway
 	}
 
-	// Change a copy, so that an invalid change leaves no trace.
+	// Work on a clone of the app, so that an invalid change can be discarded.
 	a := s.app
 	a.Ports, a.Volumes, a.Files, a.Mounts = maps.Clone(a.Ports), maps.Clone(a.Volumes), maps.Clone(a.Files), maps.Clone(a.Mounts)
 	a.Networks, a.Secrets, a.Checks = maps.Clone(a.Networks), maps.Clone(a.Secrets), slices.Clone(a.Checks)
@@ -172,7 +176,7 @@ func itemTexts(n *model.Node) (list []string) {
 	return list
 }
 
-// parseNumber parses a whole number that is not negative, and reports a difference for any other value.
+// parseNumber parses a non-negative integer. For any other value, it reports the key as unusable and returns false.
 func (s *service) parseNumber(n *model.Node) (int, bool) {
 	number, err := strconv.Atoi(n.Text)
 	if err != nil || number < 0 {

@@ -26,8 +26,8 @@ func newVolumeName(s *service, base string) string {
 	return uniqueValidName(base, "data", func(name string) bool { _, ok := s.app.Volumes[name]; return ok })
 }
 
-// deployedVolumeName returns the name of the deployed volume that corresponds to this mount, or "". It matches by name,
-// and by path if several volumes have such a name.
+// deployedVolumeName returns the name of the deployed volume that corresponds to this mount, or "". Volume names are derived
+// from the mount's source. Where that gave several, such as data and data-2, the mount path decides.
 func (m *mount) deployedVolumeName() string {
 	if m.lentVolume != "" {
 		return m.lentVolume
@@ -40,8 +40,9 @@ func (m *mount) deployedVolumeName() string {
 		}
 	}
 
-	// No deployed volume matches by name and path, so match by name alone, unless another mount competes for that volume. A
-	// named volume keeps its identity at a new path, even if another volume has taken its old path.
+	// Nothing matches by both name and path. The user may have changed the mount path, so match by name alone. Give up if
+	// the deployed volume could belong to another mount: one with the same name, or one at the volume's old path. For a
+	// Compose named volume, only the name counts.
 	rival := func(o *mount) bool {
 		isOtherVolume := m.kind == kindVolume && m.source != "" && sanitizeName(o.baseName()) != sanitizeName(m.baseName())
 		return o != m && (o.target == volumes[base].Path && !isOtherVolume || o.baseName() == m.baseName())
@@ -49,7 +50,7 @@ func (m *mount) deployedVolumeName() string {
 	if volumes[base].Path == "" || slices.ContainsFunc(m.service.mounts, rival) {
 		return ""
 	}
-	return base // the volume was moved to another path
+	return base // same volume name, new mount path
 }
 
 var numberSuffix = lazyregexp.New(`^(-[0-9]+)?$`)
@@ -59,7 +60,8 @@ func (m *mount) deployedVolume() intent.Volume {
 	return m.service.deployed.Volumes[m.deployedVolumeName()]
 }
 
-// deployedSource returns the Source of the deployed volume whose files the mount shows, or "".
+// deployedSource returns the Volume.Source with which this mount is deployed now, or "". If the mount refers to another
+// app's volume, it returns that volume's source.
 func (m *mount) deployedSource() string {
 	app, volume, borrows := m.deployedVolume().Lender(m.deployedVolumeName())
 	if i := slices.IndexFunc(m.service.project.Apps, func(d Declared) bool { return d.Spec.Name == app }); borrows && i >= 0 {
@@ -99,9 +101,9 @@ func (m *mount) isSentWithApp() bool {
 	return m.local.Dir && m.local.Files > 0 && !data
 }
 
-// declareVolumes declares one volume for each distinct mount source (mount.store). A mount of a subdirectory normally shares
-// the volume of the outermost mounted directory. The subdirectory gets its own volume if it is already deployed with one, or
-// if only one of the two directories is uploaded with the app.
+// declareVolumes groups the mounts that show the same files, and declares one volume for each group. For example, ./app and
+// ./app/static share a volume. There are two exceptions. A subdirectory that is already deployed as a separate volume stays
+// separate. And directories that are uploaded with the app are never grouped with those that are not.
 func (p *project) declareVolumes(mounts []*mount) {
 	names := nameVolumes(mounts)
 	sentWithApp, keepsOwnVolume := map[string]bool{}, map[string]bool{}
@@ -153,9 +155,9 @@ func nameVolumes(mounts []*mount) map[*mount]string {
 	return names
 }
 
-// chooseOwningMount picks, among the mounts of the same files, the one whose volume holds the data; the others refer to that
-// volume. It prefers a mount that is already deployed with the data, and then the first writable mount of a long-running
-// service.
+// chooseOwningMount decides which of several mounts of the same files stores the data. The others then refer to its volume.
+// If one of them already stores the data, it keeps that role. Otherwise the first writable mount of a long-running service
+// is preferred.
 func chooseOwningMount(root string, users []*mount) *mount {
 	rank := func(m *mount) (n int) {
 		shared := m.service.deployed.Volumes[m.deployedVolumeName()].Shared
@@ -197,9 +199,9 @@ func (p *project) declareVolumesForSource(root string, users []*mount, sentWithA
 	}
 }
 
-// needsSharing reports whether the volume that holds this mount's data must set Volume.Shared. Replicas share a volume as
-// under Docker, unless the app has Port.Peers. It records a difference if a change of sharing would cut deployed replicas
-// off from their files.
+// needsSharing reports whether this mount's volume must set Volume.Shared. Replicas share a volume, as under Docker, unless
+// the app uses Port.Peers. If turning sharing on or off would cut deployed replicas off from their files, the user must
+// confirm with --accept.
 func (m *mount) needsSharing(users int) bool {
 	s, was := m.service, m.deployedVolume().Shared
 	replicas := s.app.Copies() > 1
@@ -210,9 +212,9 @@ func (m *mount) needsSharing(users int) bool {
 	return shared
 }
 
-// setInitialFiles decides how the volume v gets its initial files: from Volume.Source, or from a copy of the local data.
-// With Options.CopyData the files are copied even if v has a source. They then keep their owners, and later versions of the
-// source never remove them.
+// setInitialFiles decides how local files get into a volume. Project files are uploaded at each apply, as Volume.Source.
+// Existing data is imported once, if Options.CopyData is set. Both can apply to one volume: the import then preserves the
+// files' owners, and later uploads never delete those files.
 func (p *project) setInitialFiles(v *intent.Volume, m *mount, name string, sentWithApp bool) {
 	source := p.localPath(m.source)
 	if sentWithApp {

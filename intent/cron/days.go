@@ -10,9 +10,9 @@ import (
 // the week. Without it, matching one of the two is enough, unless one of the fields is a wildcard.
 const bothDaysMark = "&"
 
-// Explicit prefixes the day-of-week field with & where that is needed to run the schedule as Debian's cron does. In Debian's
-// cron, a day must match both day fields if one of them begins with *, as in "0 0 */2 * MON". Parse does not apply that rule
-// by itself, because schedules that earlier releases stored must keep their days.
+// Explicit rewrites a schedule so that it runs on the same days as under Debian's cron. There, if either day field begins
+// with *, a date must match both fields. This package requires the prefix "&" for that, so "0 0 */2 * MON" becomes "0 0 */2
+// * &MON". Parse does not add the prefix itself, because that would change when already stored schedules run.
 func Explicit(s string) string {
 	fields := strings.Fields(s)
 	if len(fields) < 5 {

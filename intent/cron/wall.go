@@ -109,7 +109,8 @@ func latestWallTime(t time.Time) time.Time {
 // toWall returns the wall-clock time at t, written as UTC.
 func toWall(t time.Time) time.Time { return t.UTC().Add(zoneOffset(t)) }
 
-// fromWall converts a wall-clock time, written as UTC, to a real instant. It uses the zone offset in effect at t.
+// fromWall converts a wall-clock time, written as UTC, to a real instant. It uses the zone offset in effect at the reference
+// time.
 func fromWall(due, t time.Time) time.Time { return due.Add(-zoneOffset(t)) }
 
 func zoneOffset(t time.Time) time.Duration {

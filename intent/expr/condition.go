@@ -158,8 +158,8 @@ func (v *Vars) checkNames(src string, parsed *cel.Ast) error {
 	return nil
 }
 
-// dottedName returns the dotted name that e spells, such as host.cpu, and the node of its first identifier. It adds the ids
-// of e's nested nodes to the set inner. The returned node is nil if e does not begin with an identifier.
+// dottedName returns the dotted name that an expression spells, such as host.cpu, and the node of its first identifier. That
+// node is nil if the expression does not begin with an identifier. The ids of all nested nodes are added to visitedIDs.
 func dottedName(e ast.Expr, inner map[int64]bool) (string, ast.Expr) {
 	var words []string
 	for e.Kind() == ast.SelectKind {
@@ -190,8 +190,8 @@ func (v *Vars) isKnown(name string) bool {
 	}
 }
 
-// suggestName returns a hint for a mistyped variable name: the variable that was probably meant, or else the valid
-// first words.
+// suggestName returns a hint for an unknown variable name. It suggests a similar variable if there is one. Otherwise it
+// lists the valid prefixes, such as "host".
 func (v *Vars) suggestName(name string) string {
 	if len(name) > MaxText {
 		return ""
@@ -207,7 +207,7 @@ func (v *Vars) suggestName(name string) string {
 	for _, x := range v.list {
 		d := intent.Distance(name, x.Name)
 		if strings.HasSuffix(x.Name, "."+name) || strings.HasPrefix(x.Name, name+".") || strings.HasPrefix(x.Name, name+"_") {
-			d = min(d, 1) // a part of the name was left out
+			d = min(d, 1) // an omitted prefix or suffix counts as a single typo, however long it is
 		}
 		if d < least {
 			best, least = x.Name, d

@@ -293,7 +293,7 @@ func truthOf(b bool) Truth {
 	return False
 }
 
-// Compared returns the distinct constants that the condition compares variable i with, in source order. The boolean reports
+// Compared returns the distinct constants that the condition compares a variable with, in source order. The boolean reports
 // whether the variable is used only in those comparisons. If so, all values between two neighbouring constants give the same
 // result.
 func (c *Condition) Compared(i int) (consts []Value, all bool) {

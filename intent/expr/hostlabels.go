@@ -18,7 +18,8 @@ import (
 // result of JoinLabels.
 const HostLabels = "host.labels"
 
-// labelLookupFunc is the cel function that replaces host.labels[…]. No condition can spell its name.
+// labelLookupFunc is the internal CEL function that implements host.labels[…]. Users cannot call it directly, because "@" is
+// not valid in an identifier.
 const labelLookupFunc = "@label"
 
 // mistypedLabel matches the wrong ways in which people name a label in a condition, such as labels.zone.

@@ -22,8 +22,8 @@ func HasSize(src string) bool {
 	return slices.ContainsFunc(sizeOrText().FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
 }
 
-// ReadsGroup reports whether a condition names a variable of a group. The group is the first word of a dotted variable name,
-// such as "requests".
+// ReadsGroup reports whether a condition uses a variable with the given prefix. The prefix is the part of the name before
+// the first dot, such as "requests".
 func ReadsGroup(src, group string) bool {
 	return slices.Contains(sizeOrText().FindAllString(src, -1), group)
 }
@@ -54,7 +54,7 @@ func parseWithSizeLiterals(env *cel.Env, src string) (*cel.Ast, error) {
 		return nil, err
 	}
 
-	// Replace each mask by the size's number of bytes.
+	// Each size literal was parsed as a dummy identifier. Replace those with the number of bytes.
 	tree := parsed.NativeRep()
 	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		at, _ := tree.SourceInfo().GetOffsetRange(e.ID())

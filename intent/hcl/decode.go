@@ -91,7 +91,8 @@ func (b *block) decodeBlocks(f fields.Field, into reflect.Value) {
 	}
 }
 
-// storeBlock adds the decoded struct v to the field into. label is its key if the field is a map.
+// storeBlock stores a decoded block in the destination field, which is a struct, a pointer, a slice or a map. In a map, the
+// block's label is the key.
 func storeBlock(into reflect.Value, label string, v reflect.Value) {
 	switch into.Kind() {
 	case reflect.Map:

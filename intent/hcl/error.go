@@ -52,8 +52,8 @@ type sourceFile struct {
 	src      []byte
 	problems []Problem
 	judge    Judge // validates reflexes; if nil, their conditions are not compiled
-	// checkPlaceholder validates placeholders while the body of a webhook or a notify is read. nil means
-	// intent.CheckPlaceholder.
+	// checkPlaceholder overrides intent.CheckPlaceholder if it is not nil. It is set while a webhook's message template is
+	// decoded, because such templates have their own placeholders.
 	checkPlaceholder func(name string) error
 }
 

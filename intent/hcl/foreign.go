@@ -107,8 +107,8 @@ func restartAdvice(v string) string {
 
 var mountedAt = lazyregexp.New(`:(/[^:"]+)`)
 
-// volumeAdvice returns the advice for a volume. It takes the directory in the container from a value such as
-// "./data:/var/lib/db".
+// volumeAdvice returns an error hint for a user who wrote a volume in another tool's syntax, such as "./data:/var/lib/db".
+// The hint shows the equivalent volume block.
 func volumeAdvice(v string) string {
 	at := "/var/lib/NAME"
 	if m := mountedAt().FindStringSubmatch(v); m != nil {
@@ -119,7 +119,8 @@ func volumeAdvice(v string) string {
 
 var portNumber = lazyregexp.New(`([0-9]+)(:[0-9]+)?(/[a-z]+)?"?\s*[],]`)
 
-// portsAdvice returns the advice for ports. It takes the host's port from a value such as "80:8080".
+// portsAdvice returns an error hint for a user who wrote a port in another tool's syntax, such as "80:8080". The hint shows
+// a port block with the same host port.
 func portsAdvice(v string) string {
 	number := "80"
 	if m := portNumber().FindStringSubmatch(v + "]"); m != nil {

@@ -33,11 +33,12 @@ func Parse(filename string, src []byte) (intent.Intents, error) {
 	return ParseJudged(filename, src, nil)
 }
 
-// Judge checks a valid reflex against the variables that conditions may read, which this package does not know. app is
-// "" for a top-level reflex. The error is an *intent.ValidationError with paths relative to the reflex.
+// Judge is a callback that type-checks the conditions of a reflex rule. The caller supplies it, because this package does
+// not know which variables exist. It gets only rules that have passed Validate. The app name is "" for a top-level rule. The
+// error is an *intent.ValidationError, with paths relative to the rule.
 type Judge func(r intent.Reflex, app string) error
 
-// ParseJudged is like Parse, and also reports the problems that judge finds.
+// ParseJudged is like Parse, but also validates each reflex rule with the given callback.
 func ParseJudged(filename string, src []byte, judge Judge) (intent.Intents, error) {
 	return Options{Judge: judge}.Parse(filename, src)
 }
@@ -60,7 +61,7 @@ func (o Options) Parse(filename string, src []byte) (intent.Intents, error) {
 // problem in the files is an *Error.
 func ParsePath(path string) (intent.Intents, error) { return ParsePathJudged(path, nil) }
 
-// ParsePathJudged is like ParsePath, and also reports the problems that judge finds.
+// ParsePathJudged is like ParsePath, but also validates each reflex rule with the given callback.
 func ParsePathJudged(path string, judge Judge) (intent.Intents, error) {
 	return Options{Judge: judge}.ParsePath(path)
 }
@@ -190,7 +191,7 @@ func readFile(name string) ([]byte, error) {
 	return src, nil
 }
 
-// claimName records where a name is declared, or reports a duplicate if seen already has it.
+// claimName records where a name is first declared. It reports an error if the name is a duplicate.
 func claimName(f *sourceFile, seen map[string]hcl.Range, kind, name string, at hcl.Range) {
 	if first, ok := seen[name]; ok && name != "" {
 		f.addf(at, "%s %q is declared twice, first at %s:%d", kind, name, first.Filename, first.Start.Line)
@@ -318,8 +319,8 @@ func reportValidation(b *block, err error, expressions []intent.Expression) {
 	}
 }
 
-// checkReflex records the problems that the Judge finds in a reflex. prefix is the reflex's path within b. It does
-// nothing if the block already has a problem.
+// checkReflex type-checks an automation rule with the caller's validator (Options.Judge), and records the errors. prefix is
+// the rule's field path within the block. A block that already has errors is skipped.
 func checkReflex(b *block, prefix string, r intent.Reflex, app string) {
 	if b.judge == nil || b.hasFailed() {
 		return
@@ -382,7 +383,7 @@ func checkTokens(f *sourceFile, filename string) bool {
 				return false
 			}
 		case hclsyntax.TokenQuotedNewline:
-			// The parser would continue, and report the error at later text.
+			// Report an unterminated string at its opening quote. The HCL parser would point to some later line instead.
 			f.addf(quote, "the string that begins here does not end on this line")
 			return false
 		case hclsyntax.TokenLessThan:

@@ -169,8 +169,8 @@ func newToken(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 // which HCL reads as a number.
 var parsablePlaceholder = lazyregexp.New(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|notify\.(text|title|state|mesh)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app\.[a-z][a-z0-9-]*((\.[a-z][a-z0-9-]*){1,2}|\.(self\.[a-z][a-z0-9-]*|(0|[1-9][0-9]*)\.([a-df-z]|e[a-z])[a-z0-9-]*)(\.host|\.port)?))\}`)
 
-// quotedTokens returns s as a quoted HCL string, with its placeholders as users write them. Any other "${" is escaped
-// as $${: a literal one, and a placeholder that HCL cannot parse.
+// quotedTokens returns s as a quoted HCL string. Placeholders such as ${port.http} are written unchanged. A literal "${" is
+// escaped as "$${". The same escape is used for the few placeholders whose names are not valid HCL syntax.
 func quotedTokens(s string) hclwrite.Tokens {
 	var text []byte
 	for s != "" {

@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// positionalArgs names the positional arguments that follow the target of each action. Other actions, such as run,
-// number their arguments from 1.
+// positionalArgs maps an action to the names of the positional arguments that follow its target. An action that is not
+// listed, such as run, takes any number of arguments, named "1", "2" and so on.
 var positionalArgs = map[string][]string{
 	"restart":    {},
 	"stop":       {},

@@ -25,7 +25,7 @@ func (f *sourceFile) joinTemplate(parts []hclsyntax.Expression) (string, bool) {
 		switch part := part.(type) {
 		case variableTextExpr:
 			text.WriteString(part.text)
-			escape = intent.Literal // in a string that uses a variable, no $${…} counts as a placeholder
+			escape = intent.Literal // escape every "${", so that a variable's value cannot form a placeholder
 		case *hclsyntax.LiteralValueExpr:
 			if part.Val.IsNull() || part.Val.Type() != cty.String {
 				f.addf(part.Range(), "unexpected ${%s}; write the value itself, or $${ for a literal ${", f.sourceText(part.Range()))
@@ -74,8 +74,9 @@ func escape(text string) string {
 	})
 }
 
-// isPlaceholderDespiteEscape reports whether $${name} counts as a placeholder despite the doubled $. That spelling is needed
-// because HCL cannot parse some names that begin with a digit, and earlier releases printed $${state.dir}.
+// isPlaceholderDespiteEscape reports whether $${name}, which normally means literal text, must be read as a placeholder.
+// There are two such cases. HCL cannot parse names such as port.8080x, so they can only be written escaped. And files
+// printed by older releases contain $${state.dir}.
 func isPlaceholderDespiteEscape(name string) bool {
 	ref, _, ok := intent.ParseReference(name)
 	if _, port := ref.Split(); ok && port[0] <= '9' {
@@ -84,10 +85,11 @@ func isPlaceholderDespiteEscape(name string) bool {
 	return intent.CheckPlaceholder(name) == nil && (name == intent.PlaceholderStateDir || !parsablePlaceholder().MatchString("${"+name+"}"))
 }
 
-// unescape undoes escape. It is for expressions, in which the host fills in no placeholders.
+// unescape turns each intent.LiteralOpen back into "${". It is used for text such as CEL expressions, in which placeholders
+// are never expanded.
 func unescape(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
 
-// mapStrings returns a new list with change applied to each element.
+// mapStrings returns a new list with the callback's result for each element.
 func mapStrings(list []string, change func(string) string) (out []string) {
 	for _, s := range list {
 		out = append(out, change(s))

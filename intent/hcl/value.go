@@ -88,7 +88,7 @@ func (f *sourceFile) traversalText(t hcl.Traversal) string {
 	return out.String()
 }
 
-// decodeString decodes the attribute name as a string, if the block has it.
+// decodeString decodes the named attribute as a string. It does nothing if the attribute is absent.
 func (b *block) decodeString(name string, into *string) {
 	if a := b.attrs[name]; a != nil {
 		if s, ok := b.scalarText(a.Expr.(hclsyntax.Expression)); ok {

@@ -202,8 +202,8 @@ type variableFiller struct {
 // allows no variable in a label.
 var renamableBlocks = []string{"app", "reflex", "sense", "backup_target", "notify", "host", "secret", "route"}
 
-// renameBlocks replaces the label of each block in body by its name attribute, if that uses a variable, and records it
-// in renamed.
+// renameBlocks handles computed names, as in app "web" { name = "web-${var.env}" }. It replaces the block's label with the
+// computed name. The mapping is saved in r.renamed, so that references to the label can be updated later.
 func (r *variableFiller) renameBlocks(body *hclsyntax.Body) {
 	for _, b := range body.Blocks {
 		a := b.Body.Attributes["name"]
@@ -213,7 +213,7 @@ func (r *variableFiller) renameBlocks(body *hclsyntax.Body) {
 
 		r.usedVariable = false
 		if a.Expr = r.fill(a.Expr); !r.usedVariable {
-			continue // decoding refuses a name attribute without a variable
+			continue // a constant name belongs in the label; leave it for the decoder to reject
 		}
 
 		delete(b.Body.Attributes, "name")
@@ -235,7 +235,7 @@ func (r *variableFiller) fillBody(body *hclsyntax.Body) {
 	}
 	for _, b := range body.Blocks {
 		if b.Type == "app" {
-			delete(r.renamed, "secret") // forget the renamed blocks of the previous app
+			delete(r.renamed, "secret") // secret and route labels are local to an app, so reset their mappings
 			delete(r.renamed, "route")
 			r.renameBlocks(b.Body)
 		}
@@ -285,8 +285,8 @@ func (r *variableFiller) fillList(list []hclsyntax.Expression) (out []hclsyntax.
 	return out
 }
 
-// fillPart fills a variable into one part of a quoted string. In a placeholder, it replaces the label of a renamed app
-// or secret by its name.
+// fillPart substitutes a variable in one part of a quoted string. It also updates placeholders that refer to an app or a
+// secret with a computed name. For example, ${app.web.http} may become ${app.web-staging.http}.
 func (r *variableFiller) fillPart(part hclsyntax.Expression) hclsyntax.Expression {
 	e, ok := part.(*hclsyntax.ScopeTraversalExpr)
 	if !ok {
@@ -365,7 +365,8 @@ func newVariableTextExpr(text string, at hcl.Range) variableTextExpr {
 	return variableTextExpr{&hclsyntax.LiteralValueExpr{Val: cty.StringVal(""), SrcRange: at}, text}
 }
 
-// replaceAppLabels replaces the labels of renamed apps by their names, in the fields that refer to other apps.
+// replaceAppLabels updates references to apps whose names are computed from variables. For example, after = ["db"] may
+// become after = ["db-staging"]. The map leads from each block label to the computed name.
 func replaceAppLabels(a *intent.App, names map[string]string) {
 	if len(names) == 0 {
 		return

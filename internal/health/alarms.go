@@ -20,21 +20,21 @@ type Alarm struct {
 	Witnesses []string
 }
 
-// Alarms holds the troubles to send to a webhook at one moment, and the facts that decide whether earlier alarms may be
-// resolved.
+// Alarms is a snapshot of the problems to report to a webhook. It also holds what is needed to decide whether an alarm that
+// was sent earlier is now resolved.
 type Alarms struct {
 	List []Alarm // the current alarms, at most one for each key
 	// Pending holds the keys of alarms that are not in List but are not over either, for example because the app is still
 	// starting. An alarm sent earlier with such a key must not be resolved.
 	Pending map[string]bool
-	// Unproved holds the keys of alarms for which there is no evidence either way, such as for a site that has served no
-	// request. An alarm sent earlier is resolved only once its key has been absent from List, Pending and Unproved.
+	// Unproved holds the keys of alarms whose state cannot be determined. For example, an app that gets no requests gives no
+	// sign of whether requests still fail. An earlier alarm with such a key stays open.
 	Unproved map[string]bool
-	// Silent holds the hosts that send no reports, and Starting those that are still starting up, which ends without
-	// intervention. Neither could report a trouble now, so the alarms that rest on their reports are not resolved.
+	// Silent holds the hosts that have stopped reporting to the leader. Starting holds the hosts whose agent is still
+	// starting up. Such hosts cannot confirm that a problem is gone, so the alarms that they raised stay open.
 	Silent, Starting map[string]bool
-	// Lost holds the silent hosts that gossip has also declared failed. The copies and clients that ran on them are gone
-	// too.
+	// Lost holds the hosts that have stopped reporting and that gossip has also declared failed. Everything that ran on them
+	// is presumed gone.
 	Lost map[string]bool
 }
 
@@ -42,8 +42,8 @@ type Alarms struct {
 // and it is sent again.
 const warningKeyPrefix = "warning/"
 
-// Alarms selects the troubles of at least this level for a webhook. Each critical trouble is an alarm of its own,
-// because each is resolved separately. A warning that has a cause is only mentioned in the alarm of that cause.
+// Alarms returns the problems to send to a webhook, given its minimum severity. Each critical problem is a separate alarm,
+// so that it can be resolved separately. A warning that results from another problem gets no alarm of its own.
 func (v Verdict) Alarms(level Level) Alarms {
 	out, listed, planned := Alarms{Pending: v.alarmKeysStillStarting(), Unproved: v.alarmKeysWithoutTraffic()}, map[string]bool{}, v.appsUnderMaintenance()
 	out.Silent, out.Starting, out.Lost = v.hostsUnableToReport()
@@ -72,8 +72,8 @@ func (v Verdict) Alarms(level Level) Alarms {
 	return out
 }
 
-// withoutEffects returns t without the troubles that it has caused. It also restores t's own level, which Find raised to
-// that of the worst effect.
+// withoutEffects strips a problem of the follow-on problems that it has caused. Find raises a problem's severity to match
+// the worst of those, so the original severity is restored too.
 func (v Verdict) withoutEffects(t Trouble) Trouble {
 	if t.Level, t.Effects = Table[tableIndex(t.Kind)].Level, nil; isTooRecentToBeCritical(t, v.now) {
 		t.Level = Warning
@@ -81,7 +81,7 @@ func (v Verdict) withoutEffects(t Trouble) Trouble {
 	return t
 }
 
-// causedWarningsText joins the texts of the first few warnings that the given trouble has caused.
+// causedWarningsText joins the texts of the first few warnings that result from the given problem.
 func causedWarningsText(cause Trouble) (text string) {
 	warnings := slices.DeleteFunc(slices.Clone(cause.Effects), func(t Trouble) bool { return t.Level != Warning })
 	for _, t := range warnings[:min(len(warnings), phrase.MaxListed)] {
@@ -90,8 +90,9 @@ func causedWarningsText(cause Trouble) (text string) {
 	return text
 }
 
-// joinReasonAndEffects joins the reason of a trouble and the text about its effects. The reason normally comes first. A reason
-// without a full stop comes last, because it is a note from a host and may end with a shell command.
+// joinReasonAndEffects joins the explanation of a problem with the text about its consequences, normally in that order. An
+// explanation that does not end with "." may end with a shell command. It then goes last, so that no text runs into the
+// command.
 func joinReasonAndEffects(why, effects string) string {
 	if strings.HasSuffix(why, ".") {
 		return phrase.Sentences(why, effects)
@@ -153,14 +154,14 @@ func knownOnlyFromHostReports(row Row) bool {
 	return row.Key == reflexKey || slices.Contains([]Kind{HostCordoned, DataDisk, CopyFails, Crashes, AppUnreachable}, row.Kind)
 }
 
-// EndsWithWitnesses reports whether the trouble is over once the hosts that reported it are lost. That is not so for a
-// broken disk, for example.
+// EndsWithWitnesses reports whether the alarm is resolved when the hosts that reported it go down. For example, a crash loop
+// ends with its host, but a broken disk stays broken.
 func (a Alarm) EndsWithWitnesses() bool {
 	return a.Kind == CopyFails || a.Kind == Crashes || a.Kind == AppUnreachable
 }
 
-// Lingers returns how long the trouble may still be reported after its cause has ended. An ingress keeps a failing copy
-// ejected until it next tries that copy.
+// Lingers returns how long a problem may still be reported after it is fixed. This is zero except for a copy that failed
+// requests: the ingress notices the recovery only when it next retries that copy.
 func (a Alarm) Lingers() time.Duration {
 	if a.Kind == CopyFails {
 		return 6 * time.Minute
@@ -168,8 +169,8 @@ func (a Alarm) Lingers() time.Duration {
 	return 0
 }
 
-// HasWitnesses reports whether the alarm with this key is of a kind that is known only from the reports of hosts; see
-// Alarm.Witnesses.
+// HasWitnesses reports whether the leader depends on hosts to report the alarm with this key, as for a full disk. It is
+// false for problems that the leader detects itself, such as a lost host.
 func HasWitnesses(key string) bool {
 	group, _, _ := strings.Cut(strings.TrimPrefix(key, warningKeyPrefix), "/")
 	return slices.ContainsFunc(Table, func(row Row) bool {

@@ -13,9 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// Answer explains in at most three lines the health of an app, a copy such as "web/2", or a host: its state, the cause,
-// and the remedy. Lines about its other troubles and about mirrors and backups follow. It returns nothing for an
-// unknown name.
+// Answer explains the health of an app, a host, or a copy such as "web/2". The first lines give the state, the cause and the
+// remedy. Further lines list other problems, mirrors and backups. The result is empty for an unknown name.
 func Answer(in Input, target string, now time.Time) (lines []string) {
 	name, _, _ := strings.Cut(target, "/")
 	app := slices.IndexFunc(in.Apps, func(st topology.AppStatus) bool { return st.App == name })
@@ -97,8 +96,8 @@ func withCopyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	return st
 }
 
-// explainAppHealth returns the worst trouble of an unhealthy app. For a healthy app it returns a Trouble that describes its
-// state, with the most urgent detail that a user may be asking about.
+// explainAppHealth returns the main message about an app's health. For an unhealthy app, that is its worst problem. For a
+// healthy app, the result only carries text: the app's state and its most notable detail, such as a recent restart.
 func (v Verdict) explainAppHealth(st topology.AppStatus) Trouble {
 	own := v.OfApp(st)
 	t := Trouble{Text: "App " + st.App + " is " + string(st.State) + ": " + readyCountText(st) + ".", Why: phrase.Sentence(st.Why)}
@@ -127,7 +126,7 @@ func (v Verdict) explainAppHealth(st topology.AppStatus) Trouble {
 		first := own[0]
 		first.Text = phrase.Sentences(t.Text, first.Text)
 		return first
-	case len(st.Notes) > 0: // apps with the same note share one trouble, listed under the first of them
+	case len(st.Notes) > 0: // read the warning from the status: if apps share one, OfApp lists it only for the first
 		t.Why = st.Notes[0] + "."
 	case t.Why == "":
 		t.Why = v.lastInterruption(st)
@@ -151,8 +150,8 @@ func (v Verdict) lastInterruption(st topology.AppStatus) (text string) {
 	return text
 }
 
-// describe returns a sentence made of clause, such as "It booted", and how long ago the boot was. It adds a warning if no
-// orderly shutdown preceded the boot.
+// describe appends the time since the boot to a prefix, as in "It booted 5 minutes ago." It adds a warning if the host had
+// not shut down cleanly.
 func (b Boot) describe(clause string, now time.Time) string {
 	text := clause + " " + topology.Ago(now.Sub(b.At)) + "."
 	if !b.Clean {
@@ -161,7 +160,8 @@ func (b Boot) describe(clause string, now time.Time) string {
 	return text
 }
 
-// mirrorAndBackupLines describes the mirror and the backup of one copy, or of the first copies of an app.
+// mirrorAndBackupLines describes the state of a copy's mirror and backup. If the target is an app, it does so for up to
+// phrase.MaxListed copies.
 func mirrorAndBackupLines(apps []topology.AppStatus, target string, now time.Time) (lines []string) {
 	app, _, _ := strings.Cut(target, "/")
 	for _, st := range apps {

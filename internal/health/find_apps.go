@@ -59,8 +59,8 @@ func Stuck(c topology.CopyStatus) bool {
 
 func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
 
-// findCopyTroubles finds the failed version and the missing copies of an app, and names a dependency that is their
-// likely cause.
+// findCopyTroubles reports an app whose rollout has failed or that lacks ready copies. If another app that it depends on is
+// down, the findings name that app as the likely cause.
 func (f finder) findCopyTroubles(st topology.AppStatus) []finding {
 	all := f.findOwnTroubles(st)
 	for i, t := range all {
@@ -71,7 +71,7 @@ func (f finder) findCopyTroubles(st topology.AppStatus) []finding {
 	return all
 }
 
-// findOwnTroubles finds the failed version and the missing copies of an app, without looking for a cause in its
+// findOwnTroubles reports an app whose rollout has failed or that lacks ready copies. It does not look at the app's
 // dependencies. The worst finding comes last.
 func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
@@ -172,8 +172,8 @@ func (f finder) describeAppLackingCopies(st topology.AppStatus) finding {
 	return t
 }
 
-// findUnselectedPorts finds the ports of an app that no copy serves, because no ready copy passes the check that selects the
-// copies for the port.
+// findUnselectedPorts finds ports that have no backend, such as the "primary" port of a database without a primary. Such a
+// port routes only to copies that pass a health check (Check.Selects), and no ready copy does.
 func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
@@ -191,8 +191,8 @@ func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
 	return []finding{f.withDependencyCause(st, t)}
 }
 
-// findCrashLoops finds the copies of a rolled-out version that crash repeatedly. A version that fails during an update
-// has a trouble of its own.
+// findCrashLoops finds copies that crash repeatedly after their rollout has finished. Crashes during a rollout are reported
+// as a failed version instead.
 func (f finder) findCrashLoops(st topology.AppStatus) []finding {
 	if IsJob(st) || st.State != topology.AppSteady && st.State != topology.AppDegraded {
 		return nil
@@ -215,7 +215,8 @@ func (f finder) findCrashLoops(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// findQuorumOnOneHost finds a host that has so many copies of an app that its failure would break the app's quorum.
+// findQuorumOnOneHost reports a clustered app that would lose its quorum if one host failed, because too many of its copies
+// run there.
 func (f finder) findQuorumOnOneHost(st topology.AppStatus) []finding {
 	q := st.Quorum
 	if q == nil || q.Crowded == "" || st.State != topology.AppSteady {
@@ -244,10 +245,11 @@ func (f finder) findFailingJob(st topology.AppStatus) []finding {
 	return []finding{f.withDependencyCause(st, t)}
 }
 
-// findNotices finds the notices of an app: a stopped dependency, recent restarts, lost writes, and all copies on one host.
+// findNotices finds the low-severity issues of an app. It checks for a stopped dependency, recent restarts and lost writes.
+// It also checks whether all copies run on the same host.
 func (f finder) findNotices(st topology.AppStatus) (out []finding) {
 	if troubleLevelFromCopies(st) == Well {
-		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well { // only a stopped dependency counts here; a failed one has its own trouble
+		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well { // report only a stopped dependency; a failed one is reported separately
 			out = append(out, f.withDependencyCause(st, finding{kind: NeedsStopped, app: st.App}))
 		}
 		out = append(out, f.findRestarts(st)...)
@@ -287,7 +289,8 @@ func (f finder) findRestarts(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// findConnectionLimits finds the apps' notes about connections that may fail, one finding for each distinct note.
+// findConnectionLimits collects the warnings in AppStatus.Notes, which say that connections to an app may fail. Apps with
+// the same warning share one finding.
 func (f finder) findConnectionLimits() (out []finding) {
 	byNote := map[string][]string{}
 	for _, st := range f.in.Apps {

@@ -35,9 +35,9 @@ func (f finder) findCordons() (out []finding) {
 	return out
 }
 
-// addCopiesPinnedByData extends t with the copies that stay on the cordoned host h because their data is there, and with the
-// command that moves them away. It omits the command if the host's disk or network is broken, because the host then cannot
-// hand over data; the copies' own troubles give the remedy.
+// addCopiesPinnedByData adds to a cordon finding the copies that stay on the host because their data is there. It also
+// suggests the drain command that moves them. If the host's disk or network is broken, the data cannot be moved, so that
+// suggestion is omitted. The copies then get separate findings with other advice.
 func (f finder) addCopiesPinnedByData(t *finding, h api.Host) {
 	var copies []string
 	for _, st := range f.in.Apps {
@@ -54,7 +54,8 @@ func (f finder) addCopiesPinnedByData(t *finding, h api.Host) {
 	}
 }
 
-// copiesWithDataOn returns the ids of the app's copies that have volumes and are assigned to a host.
+// copiesWithDataOn returns the ids of the app's copies on the given host. It returns nil if the app has no volumes or is
+// stopped.
 func copiesWithDataOn(st topology.AppStatus, host string) (ids []string) {
 	for _, c := range st.Copies {
 		if c.Host == host && len(st.Data) > 0 && st.State != topology.AppStopped {

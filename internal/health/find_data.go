@@ -10,8 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// findDataTroubles finds an app's late mirrors, long mirror pauses, late backups, and failed proofs and restores, as
-// one finding for each kind. Each has the cause of the first affected copy, and the age of the oldest.
+// findDataTroubles finds an app's problems with mirrors, backups, restore tests and restores. Copies with the same kind of
+// problem share one finding. It gives the reason for the first such copy, and the earliest time at which any of them was
+// affected.
 func (f finder) findDataTroubles(st topology.AppStatus) (out []finding) {
 	add := func(t finding, d topology.CopyData) {
 		i := slices.IndexFunc(out, func(o finding) bool { return o.kind == t.kind })
@@ -91,7 +92,8 @@ func (f finder) describeFailedTestRestore(d topology.CopyData) finding {
 
 func describeLostWrites(app string, d topology.CopyData) finding {
 	t := finding{kind: WritesLost, app: app, copy: d.Copy, why: phrase.Sentence(d.Loss)}
-	if d.Backup != nil { // the retention policy keeps the last backup taken before the loss
+	// Point the user to the backups. The last one made before the writes were lost is never pruned by the retention policy.
+	if d.Backup != nil {
 		t.why += " An earlier backup may have the writes (" + phrase.Command("backup", "list", app) + ")."
 	}
 	return t

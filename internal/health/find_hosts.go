@@ -27,8 +27,8 @@ func isLost(h api.Host) bool {
 	return isFailedAndSilent(h) && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
 }
 
-// findLostHosts finds each lost host, with the copies that wait for it. More than phrase.MaxListed lost hosts are one
-// finding.
+// findLostHosts returns a finding for each lost host, naming the copies that wait for it. If more than phrase.MaxListed
+// hosts are lost, it returns one combined finding instead.
 func (f finder) findLostHosts() (out []finding) {
 	lost, size := f.hostsWith(isLost), 1
 	if len(lost) > phrase.MaxListed {
@@ -65,8 +65,8 @@ func copiesWaitingFor(apps []topology.AppStatus, hosts []string) (ids []string) 
 	return ids
 }
 
-// notesOf returns the notes of a host. A note from another release, whose kind is missing or unknown, gets the kind
-// HostFault.
+// notesOf returns the warnings that a host reports about itself. A host that runs a different release may send a warning
+// with a missing or unknown kind. Such a warning is classed as HostFault.
 func notesOf(h api.Host) []api.Note {
 	if len(h.Notes) == 0 && h.Note != "" {
 		return []api.Note{{Kind: HostFault, Text: h.Note}}
@@ -80,8 +80,8 @@ func notesOf(h api.Host) []api.Note {
 	return notes
 }
 
-// findHostNotes finds the problems that hosts report about themselves, one finding for each distinct note. It skips
-// hosts that are away.
+// findHostNotes turns the warnings that hosts report about themselves into findings. Hosts with the same warning share one
+// finding. Hosts that are down are skipped.
 func (f finder) findHostNotes() (out []finding) {
 	var notes []api.Note // distinct notes in reported order; a host lists its most far-reaching fault first
 	byNote, up := map[api.Note][]string{}, 0
@@ -108,7 +108,7 @@ func (f finder) findHostNotes() (out []finding) {
 	}
 
 	for _, n := range notes {
-		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // add no remedy: the note's text may already end with a command
+		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // no default remedy, because the host's warning may include its own
 		if n.Kind == HostSilent {
 			t.why, t.remedy = phrase.Sentence(n.Text), nil
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// findHeldLivePrograms finds the live programs that are paused or held, so that their output is not applied.
+// findHeldLivePrograms finds the programs deployed with "apply --live" whose output is not being applied. Either a user has
+// paused the program, or something blocks its output, such as a pending approval.
 func (f finder) findHeldLivePrograms() (out []finding) {
 	for _, p := range f.in.Mesh.Live {
 		out = append(out, findLiveProgramTrouble(p.Set, p.Paused, p.Holds)...)
@@ -32,8 +33,8 @@ func findLiveProgramTrouble(set string, paused bool, holds []topology.Hold) []fi
 	return []finding{t}
 }
 
-// withLiveProgramDetails extends t, the explanation of an app's health, with the last action of the live program that manages the
-// app, and with anything that this program waits for.
+// withLiveProgramDetails extends the health explanation of an app that is managed by a program such as an autoscaler ("apply
+// --live"). It adds the program's last change to the app, and anything that the program is waiting for.
 func withLiveProgramDetails(t Trouble, live *topology.AppLive) Trouble {
 	if live == nil {
 		return t
@@ -52,7 +53,8 @@ func withLiveProgramDetails(t Trouble, live *topology.AppLive) Trouble {
 	return t
 }
 
-// LiveLine says what a live program last did with an app: "infra raised the count to 9: jobs_waiting was 912."
+// LiveLine describes the last change that a managing program, such as an autoscaler, made to an app: "infra raised the count
+// to 9: jobs_waiting was 912."
 func LiveLine(live *topology.AppLive) string {
 	if live.Last == "" {
 		return "The live program " + live.Set + " declares it."
@@ -60,7 +62,8 @@ func LiveLine(live *topology.AppLive) string {
 	return live.Set + " " + live.Last + "."
 }
 
-// liveProgramStatusText returns the explanation that app listings show for a steady app that a live program manages.
+// liveProgramStatusText returns the status text for a healthy app that is managed by a program such as an autoscaler. The
+// text says that the program is paused or blocked, or else gives its last change.
 func liveProgramStatusText(live *topology.AppLive) string {
 	switch {
 	case live == nil:

@@ -43,10 +43,13 @@ func (f finder) findVoterTroubles() []finding {
 
 const noLeaderEffects = "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters."
 
-// findFailureGateAndFreeze finds the states that hold back automatic moves: a closed failure gate, and a freeze.
+// findFailureGateAndFreeze reports why the mesh is not moving copies automatically. Either so many hosts look unhealthy that
+// moves are suspended (the failure gate, S9), or an operator has run "ganglion freeze".
 func (f finder) findFailureGateAndFreeze() (out []finding) {
 	m := f.in.Mesh
-	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 { // without lost hosts the failure gate blocks no move, and reopens by itself
+	// Moves are suspended because many hosts look unhealthy. That matters only if some host is really lost; otherwise
+	// nothing needs to move, and the suspension ends by itself.
+	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 {
 		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(lost...)})
 	} else if m.Held != "" {
 		out = append(out, finding{kind: MovesHeld, why: phrase.Sentence(m.Held)})

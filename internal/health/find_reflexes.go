@@ -12,16 +12,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// reflexTroubleOnHost is the trouble of a reflex on one host.
+// reflexTroubleOnHost is a problem reported by an automation rule, together with the host on which it occurred.
 type reflexTroubleOnHost struct {
 	api.ReflexTrouble
 	host string
 }
 
-// OfReflexes returns the troubles of reflexes on the given hosts, the worst first.
+// OfReflexes returns the problems that the given hosts report for their automation rules, the worst first.
 func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
 	for _, found := range (finder{in: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
-		if found.kind != ReflexUnable { // ReflexUnable can be judged only from the reports of all hosts
+		// Skip "the rule cannot work" findings. Deciding that takes the reports of all hosts, and the caller may have passed
+		// only some.
+		if found.kind != ReflexUnable {
 			troubles = append(troubles, found.toTrouble(now))
 		}
 	}
@@ -44,8 +46,8 @@ func (f finder) findReflexTroubles() (out []finding) {
 
 	for _, rule := range slices.Sorted(maps.Keys(byRule)) {
 		list := byRule[rule]
-		// A rule that belongs to no app runs on all hosts, even those that it is not meant for. So ignore reports that it
-		// cannot work, unless all hosts send one.
+		// A rule outside of any app is sent to every host, including hosts for which it makes no sense. Those hosts report
+		// the rule as unusable. Ignore such reports unless every host sends one.
 		able := slices.DeleteFunc(slices.Clone(list), func(t reflexTroubleOnHost) bool { return t.State == reflexes.TroubleUnable })
 		if list[0].App == "" && (len(able) > 0 || len(list) < up) {
 			list = able
@@ -57,8 +59,8 @@ func (f finder) findReflexTroubles() (out []finding) {
 	return out
 }
 
-// reflexFinding combines the troubles of one rule on several hosts. The finding has the most urgent kind, and lists
-// each reason with its hosts.
+// reflexFinding merges the problems that several hosts report for one automation rule into one finding. The most severe
+// problem determines the finding's kind. Its text lists each reason with the affected hosts.
 func reflexFinding(rule string, list []reflexTroubleOnHost) finding {
 	slices.SortStableFunc(list, func(a, b reflexTroubleOnHost) int {
 		return tableIndex(reflexKind(a.ReflexTrouble)) - tableIndex(reflexKind(b.ReflexTrouble))
@@ -66,7 +68,7 @@ func reflexFinding(rule string, list []reflexTroubleOnHost) finding {
 	found := finding{kind: reflexKind(list[0].ReflexTrouble), detail: rule, app: appOfReflex(list[0].ReflexTrouble)}
 
 	var texts []string
-	subjects := map[string][]string{} // the affected targets and hosts, keyed by the text of their reason
+	subjects := map[string][]string{} // maps each message to the places it applies to, such as "copy:web/2 on h1"
 	for _, t := range list {
 		found.hosts = append(found.hosts, t.host)
 		text := reflexText(t.ReflexTrouble)
@@ -84,8 +86,8 @@ func reflexFinding(rule string, list []reflexTroubleOnHost) finding {
 	return found
 }
 
-// reflexKind returns the Kind of a reflex's trouble. The author of a rule chooses the level by the severity of an emit
-// action, but a rule that is stuck is at least a warning.
+// reflexKind classifies a problem reported by an automation rule, which determines how severe it is. The rule's author can
+// set the severity in emit(). A rule that is stuck counts as at least a warning.
 func reflexKind(t api.ReflexTrouble) Kind {
 	switch {
 	case t.State == reflexes.TroubleGaveUp && t.Severity != intent.SeverityWarning:
@@ -124,7 +126,8 @@ func reflexSubject(t reflexTroubleOnHost) string {
 	return t.Target + " on " + t.host
 }
 
-// appOfReflex returns the app that contains a reflex, or that it is about; "" if there is none.
+// appOfReflex returns the app to which a rule's problem is attributed. That is the app that declares the rule, or else the
+// app that the rule watches. It returns "" if there is neither.
 func appOfReflex(t api.ReflexTrouble) string {
 	target, _ := reflexes.ParseTarget(t.Target) // an invalid target gets an empty scope, so t.App is returned
 	if t.App != "" || target.Scope != reflexes.ScopeCopy && target.Scope != reflexes.ScopeApp {

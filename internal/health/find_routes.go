@@ -31,7 +31,8 @@ func (f finder) findNoIngress() []finding {
 	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.Sentence(phrase.Hosts(alike) + ": " + why), suspects: hostSubjects(alike...)}}
 }
 
-// findUnassignedFloatingIPs finds each floating IP address, of the ingress or of a reflex, that no host holds.
+// findUnassignedFloatingIPs finds floating IP addresses that no host currently holds. Such addresses are declared by the
+// ingress, or by an automation rule with claim().
 func (f finder) findUnassignedFloatingIPs() (out []finding) {
 	for _, a := range f.in.Mesh.Addresses {
 		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.Sentence(a.Why)}
@@ -104,8 +105,8 @@ func (f finder) findEjectedCopies(st topology.AppStatus) []finding {
 	return []finding{t}
 }
 
-// findStaleAppCertificates finds certificates that the ingress has renewed, but of which the app still has the old one as a
-// secret, expired or about to expire.
+// findStaleAppCertificates reports an app that still uses a TLS certificate that has expired or soon will. The ingress has
+// already renewed the certificate, but the app's secret has not been updated.
 func (f finder) findStaleAppCertificates(st topology.AppStatus) []finding {
 	t, first := finding{kind: AppCertificate, app: st.App, detail: "expires soon"}, int64(0)
 	for _, r := range st.Routes {

@@ -18,14 +18,16 @@ type finding struct {
 	names     []string // values for the placeholders {name} and {names}; defaults to hosts
 	version   string
 	detail    string
-	since     time.Time // when the trouble began, for kinds with a Row.Delay; if zero, no delay applies
+	// since is when the problem began. Some kinds become critical only after they have lasted a while (Row.Delay). If the
+	// time is zero, there is no such delay.
+	since time.Time
 
 	why    string
 	output []string
 	remedy *remedy // overrides the default remedy in Table, unless nil
 
-	// suspects lists the hosts, apps and backup targets whose own troubles may have caused this one. Troubles of the whole
-	// mesh are always considered as causes.
+	// suspects lists the hosts, apps and backup targets to check for the root cause of this finding. Mesh-wide problems are
+	// always considered too.
 	suspects []subject
 	target   string // the backup target that the finding is about, if any
 }
@@ -35,14 +37,14 @@ type remedy struct {
 	advice, command string
 	action          *Action
 	harm            topology.Harm
-	since           time.Time // if not zero, the command loses the writes made after this time
+	since           time.Time // if not zero, running the suggested command discards data written after this time
 }
 
 func newRemedy(advice string, command ...string) *remedy {
 	return &remedy{advice: advice, command: phrase.Command(command...)}
 }
 
-// subject is the thing that a trouble is about: a host, an app or a backup target. The zero value is the whole mesh.
+// subject is the resource that a problem affects: a host, an app or a backup target. The zero value means the whole mesh.
 type subject struct{ host, app, target string }
 
 func hostSubjects(names ...string) (list []subject) {

@@ -1,5 +1,6 @@
-// Package health decides what is wrong with a mesh. Table describes each kind of trouble, and Find finds them all in
-// the answers of the API. Commands, the dashboard, notify and metrics only select and print them.
+// Package health diagnoses a mesh from the responses of its API. Each problem that it finds is a [Trouble]. The function
+// [Find] detects them, and the variable [Table] defines their kinds. The CLI, the dashboard, webhooks and metrics only
+// filter and display the results.
 //
 // The package also runs in the client, so that troubles can be found while the mesh has no leader.
 package health
@@ -31,7 +32,7 @@ const (
 	Well     = api.TroubleNone
 )
 
-// Input holds the API responses from which troubles are derived. Any part may be missing.
+// Input holds the API responses from which the mesh's problems are diagnosed. Any part may be missing.
 type Input struct {
 	Mesh  api.Mesh
 	Hosts []api.Host

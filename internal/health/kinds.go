@@ -91,9 +91,9 @@ const (
 
 // Row describes a kind of trouble.
 //
-// A row's texts have placeholders for the values of a finding: {app}, {copy}, {version}, {names}, and {name} for the first
-// name. {one|many} chooses a word by the number of names. Any other text in braces, such as {REASON}, is only an example,
-// and is replaced by the finding's detail.
+// The texts are templates that are filled in from a finding. {app}, {copy}, {version} and {names} insert the fields of those
+// names, and {name} inserts the first name. A form such as {is|are} picks singular or plural by the number of names.
+// Anything else in braces, such as {REASON}, inserts the finding's detail field.
 type Row struct {
 	Kind  Kind
 	Level Level
@@ -109,12 +109,12 @@ type Row struct {
 	Harm            topology.Harm // the harm that Command can do
 }
 
-// dataTroubleDelay is how long a mirror or a backup must be late to become critical. It covers a reboot, and several
-// attempts.
+// dataTroubleDelay is the grace period for an overdue mirror or backup, after which the warning becomes critical. It allows
+// for a reboot and several retries.
 const dataTroubleDelay = 15 * time.Minute
 
-// switchoverDelay is the time that the copies of an app get to hand over a role, such as primary, before the trouble is
-// critical.
+// switchoverDelay is how long a role such as primary may stay vacant before this is reported as critical. It allows for a
+// normal failover.
 const switchoverDelay = 30 * time.Second
 
 const (

@@ -43,8 +43,8 @@ func (f finder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy
 	return remedyForExitedCopy(st.App, c)
 }
 
-// recoveryRemedy returns the remedy for a copy that waits for the host with its data (its home). It returns nil if
-// there is no other data to start from.
+// recoveryRemedy returns the remedy for a copy that waits for the host that has its data. It returns nil if there is no
+// other data to start from.
 func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	d := DataOf(st, c.ID)
 	switch {
@@ -75,7 +75,8 @@ func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *re
 	return &remedy{advice: "If " + best.If + ", let " + c.ID + " " + best.EffectAt(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
 }
 
-// RemediesOf returns the facts from an app's status that decide how a copy can start without the host that has its data.
+// RemediesOf collects the recovery options for a copy whose data is unavailable, such as a mirror, a backup, or resyncing
+// from its peers.
 func RemediesOf(st topology.AppStatus, d topology.CopyData) topology.Remedies {
 	r := topology.Remedies{Client: d.Client, Rejoins: st.HasQuorum()}
 	_ = r.Copy.UnmarshalText([]byte(d.Copy)) // cannot fail: the leader formatted this copy id
@@ -98,14 +99,14 @@ func RemediesOf(st topology.AppStatus, d topology.CopyData) topology.Remedies {
 	return r
 }
 
-// addHostRemedy returns the advice to add a host, for members of a clustered app whose host is lost and that no other
-// host can take.
+// addHostRemedy advises the user to add a host. It applies when a lost host ran members of a clustered app, and no remaining
+// host can take them.
 func addHostRemedy(lost string, members ...string) *remedy {
 	return newRemedy("If host "+lost+" does not come back, add a host for "+phrase.List(members)+":", "add", "NEW-HOST")
 }
 
-// lostHostRemedy returns the best remedy for a lost host, or nil to use the default in Table. It prefers a remedy that
-// starts an app that is down, because neither removing the host nor replacing cluster members would start that app.
+// lostHostRemedy returns the best advice for a lost host, or nil to use the default in Table. If an app is down because its
+// data was on that host, recovering the app comes first. Merely removing the host would leave it down.
 func (f finder) lostHostRemedy(host string) *remedy {
 	for _, st := range f.in.Apps {
 		for _, c := range st.Copies {
@@ -117,8 +118,8 @@ func (f finder) lostHostRemedy(host string) *remedy {
 	return f.replaceMembersRemedy(host)
 }
 
-// replaceMembersRemedy returns the remedy for a lost host that has members of clustered apps, which can get their data from
-// their peers. It returns nil if the host has none.
+// replaceMembersRemedy advises how to replace the members of clustered apps that ran on a lost host. The replacements start
+// empty and resync from their peers. It returns nil if the host ran no such member.
 func (f finder) replaceMembersRemedy(host string) *remedy {
 	var members, homeless []string
 	for _, st := range f.in.Apps {
@@ -153,8 +154,9 @@ func (f finder) appOrProjectToRollBack(st topology.AppStatus) string {
 	return st.App
 }
 
-// projectHasOtherDataOnHost reports whether the whole project should move off the host: another app of st's project, outside st's
-// co-location group, has mirrored data there too.
+// projectHasOtherDataOnHost reports whether another app of the same project also has mirrored data on the host. If so, the
+// advice is to recover the whole project with one command. Apps that are co-located with this one do not count, because they
+// move with it anyway.
 func (f finder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
 	return st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
 		together := other.App == st.App || st.Group != nil && slices.Contains(st.Group.Apps, other.App)

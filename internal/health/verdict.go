@@ -21,7 +21,7 @@ type Verdict struct {
 	ingressTroubles []Trouble // the ingress troubles, which affect every app with a route
 }
 
-// finder holds the input from which its find methods detect troubles.
+// finder holds a snapshot of the mesh's state. Each of its find methods checks that snapshot for one class of problem.
 type finder struct {
 	in   Input
 	now  time.Time
@@ -146,7 +146,7 @@ func (v *Verdict) buildIndexes() {
 	}
 }
 
-// Worst returns the most urgent level of some troubles.
+// Worst returns the highest severity in a list of problems, or Well if the list is empty.
 func Worst(list []Trouble) Level {
 	level := Well
 	for _, t := range list {
@@ -176,8 +176,8 @@ func isRouted(st topology.AppStatus) bool {
 	return len(st.Routes) > 0 && st.State != topology.AppStopped
 }
 
-// AppLevel returns how urgently an app needs a person's attention. Notices are ignored. Without a leader, the level is
-// judged by the app's copies alone.
+// AppLevel returns the severity of an app's worst problem: Critical, Warning or Well. Informational messages do not count.
+// If the leader is unreachable, only the state of the app's copies is considered.
 func (v Verdict) AppLevel(st topology.AppStatus) Level {
 	if v.in.Fault != nil {
 		return troubleLevelFromCopies(st)
@@ -185,10 +185,11 @@ func (v Verdict) AppLevel(st topology.AppStatus) Level {
 	return worstAboveNotice(v.OfApp(st))
 }
 
-// OfHost returns the troubles of a host, with their effects. The worst comes first.
+// OfHost returns the problems of a host, the worst first. Each root cause includes the follow-on problems that it has
+// caused.
 func (v Verdict) OfHost(name string) []Trouble { return sortByLevel(slices.Clone(v.byHost[name])) }
 
-// HostLevel returns how urgently a host needs a person's attention. Notices are ignored.
+// HostLevel returns the severity of a host's worst problem: Critical, Warning or Well. Informational messages do not count.
 func (v Verdict) HostLevel(name string) Level { return worstAboveNotice(v.byHost[name]) }
 
 func worstAboveNotice(list []Trouble) Level {
@@ -210,8 +211,8 @@ func (v Verdict) Reason(st topology.AppStatus) string {
 	return needs + "; " + own
 }
 
-// appStateReason returns the reason of a halted rollout, or else that of the first unready copy. For a
-// steady job it says how the last run ended, and when the next is due.
+// appStateReason explains an app's state: why its rollout is halted, or else why its first unready copy is not ready. For a
+// healthy job, it says how the last run ended and when the next is due.
 func appStateReason(st topology.AppStatus) string {
 	switch st.State {
 	case topology.AppStopped:

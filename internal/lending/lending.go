@@ -1,5 +1,6 @@
-// Package lending recognises the apps of a Compose project that own a named volume only so that other services can mount it.
-// Package compose declares such apps. Updates and rollbacks must not start them as services.
+// Package lending recognises placeholder apps in a Compose project. Every named volume needs an app as its owner. If the
+// owner's service is removed while others still mount the volume, package compose keeps the app as a placeholder. Updates
+// and rollbacks must not start it.
 package lending
 
 import (
@@ -10,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Dir is the directory in which an app mounts, read-only, the volumes that it owns only so that other apps can use them.
+// Dir is the parent directory for volumes that an app owns on behalf of other apps. The owner does not use these volumes,
+// and mounts them here read-only.
 const Dir = "/.ganglion/volumes"
 
 // IsOnlyLent reports whether the app that owns v does not use it, and keeps it only for other apps to mount.

@@ -100,8 +100,9 @@ func (t Target) port(name string) (string, error) {
 	return "", fmt.Errorf("probe port %q: the app has no such port", name)
 }
 
-// dial connects to the first address that accepts, and returns the first error if none does. It also uses each address
-// as the source address, so an address that this host lacks fails at once and never reaches another host.
+// dial connects to the first of the copy's addresses that accepts, and returns the first error if none does. A probe must
+// never reach another host by mistake. So dial binds the socket to the address that it connects to, which fails unless that
+// address is local.
 func (t Target) dial(ctx context.Context, port string) (net.Conn, error) {
 	if t.Dial != nil {
 		return t.Dial(ctx, port)

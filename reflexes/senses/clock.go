@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// ClockConfig configures a Clocks sense.
+// ClockConfig configures the sensor that detects host pauses and clock jumps.
 type ClockConfig struct {
 	// Now is the boot clock, which goes on while the host is suspended; required.
 	Now Clock
@@ -24,7 +24,7 @@ type Clocks struct {
 	watch clockJumpDetector // previous clock readings and counts; accessed only by Run
 }
 
-// NewClocks returns a sense that detects pauses of the host and steps of the wall clock.
+// NewClocks returns a sensor that detects pauses of the host and jumps of the wall clock.
 func NewClocks(cfg ClockConfig) (*Clocks, error) {
 	cfg.Interval = orDefault(cfg.Interval, 500*time.Millisecond)
 	if cfg.Wall == nil {
@@ -49,7 +49,7 @@ func (c *Clocks) Vars() []reflexes.VarID {
 
 // Run implements Sense.
 func (c *Clocks) Run(ctx context.Context, emit Emit) error {
-	c.watch.started = false // the time for which the sense was stopped must not count as a pause of the host
+	c.watch.started = false // start afresh, or the time since the previous Run would look as if the host had stalled
 	var facts []reflexes.Fact
 	return pollEvery(ctx, c.cfg.Now, c.cfg.Interval, func() error {
 		// Round(0) strips Go's monotonic reading, which would hide steps of the wall clock.

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Copy is a copy on this host that senses observe.
+// Copy describes a copy on this host that the sensors monitor.
 type Copy struct {
 	ID  string // id of the copy, such as "web/2"
 	PID int    // the ID of the copy's first process; 0 while it does not run
@@ -16,7 +16,7 @@ type Copy struct {
 	CPU    float64
 }
 
-// Copies is the list of copies that senses observe. Its methods may be called from any goroutine.
+// Copies is the list of copies that the sensors monitor. Its methods may be called from any goroutine.
 type Copies struct {
 	mu      sync.Mutex
 	list    []Copy

@@ -22,7 +22,7 @@ type DiskBusy struct {
 	cfg DisksConfig
 }
 
-// NewDiskBusy returns a sense that reports how busy the host's disks are.
+// NewDiskBusy returns a sensor that reports how busy the host's disks are.
 func NewDiskBusy(cfg DisksConfig) (*DiskBusy, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of busy disks: %w", err)
@@ -74,7 +74,7 @@ func deviceName(number string) string {
 	return strings.ReplaceAll(filepath.Base(link), "!", "/") // sysfs writes the slash in a name such as cciss/c0d0 as "!"
 }
 
-// LinkErrorsConfig configures a LinkErrors sense.
+// LinkErrorsConfig configures the sensor for packet errors on network links.
 type LinkErrorsConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -85,7 +85,7 @@ type LinkErrorsConfig struct {
 // LinkErrors reports, for each network link, the rate of packets that had errors or were lost for lack of buffers.
 type LinkErrors struct{ cfg LinkErrorsConfig }
 
-// NewLinkErrors returns a sense that reports the packet errors of network links.
+// NewLinkErrors returns a sensor that reports the packet errors of network links.
 func NewLinkErrors(cfg LinkErrorsConfig) (*LinkErrors, error) {
 	disks := DisksConfig{Now: cfg.Now, Interval: cfg.Interval}
 	if err := disks.validate(); err != nil {
@@ -158,7 +158,8 @@ func newRateTracker(id reflexes.VarID) *rateTracker {
 
 func (g *rateTracker) beginPass(at reflexes.Boot) { g.at, g.facts = at, g.facts[:0] }
 
-// add records a target's counter, and appends a fact with the rate that toRate computes from the counter's growth.
+// add records a target's counter. From the counter's growth since the previous poll, the callback computes the rate to
+// report.
 func (g *rateTracker) add(t reflexes.Target, value int64, toRate func(grown int64, over time.Duration) float64) {
 	last, ok := g.last[t]
 	reported := last.reported
@@ -169,7 +170,8 @@ func (g *rateTracker) add(t reflexes.Target, value int64, toRate func(grown int6
 	g.last[t] = trackedCounter{counterReading{g.at, value}, reported}
 }
 
-// endPass returns the facts of this pass. The rate of a target that has not been added since beginPass becomes unknown.
+// endPass finishes one poll and returns the measured rates. If a disk or link has disappeared since the previous poll, its
+// rate is reported as unknown.
 func (g *rateTracker) endPass() []reflexes.Fact {
 	for t, last := range g.last {
 		if last.at != g.at {

@@ -1,9 +1,9 @@
-// Package senses turns the state of a host into facts: pressure, memory, OOM kills,
-// links, disks, clocks, and the usage of copies. It only reports; package reflexes
-// decides.
+// Package senses has the sensors that measure a host's state: pressure, memory, OOM kills, links, disks, clocks, and the
+// resource usage of copies. It only reports; package reflexes decides.
 //
-// A sense is one source of facts. A Set runs the senses whose variables are read, restarts failed ones, and buffers their
-// facts for one consumer. The probes of health checks (NewProbe) are not part of a Set: the supervisor of a copy calls them.
+// Each sensor implements the Sense interface. A Set runs the sensors that rules need, restarts failed ones, and buffers
+// their readings for one consumer. Health check probes (NewProbe) are separate: the supervisor of a copy calls them.
 //
-// The senses need the Linux kernel; on other systems the package has only the Set type and the probes. See DESIGN.md.
+// The sensors need the Linux kernel. On other systems the package has only the Set type and the health check probes. See
+// DESIGN.md.
 package senses

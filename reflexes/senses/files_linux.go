@@ -16,22 +16,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// FilesConfig configures a Files sense.
+// FilesConfig configures a sensor that watches files for changes.
 type FilesConfig struct {
-	// Target is the name by which rules refer to the sense. Required.
+	// Target is the name by which rules refer to this sensor. Required.
 	Target string
 	// Paths are the files and directories to watch; in a directory, a change of any entry counts. They must be
 	// absolute, at most 64, and need not exist.
 	Paths []string
 	// Now is the boot clock; required.
 	Now Clock
-	// Relook is how often all paths are polled, in addition to inotify. Default: 10 s.
+	// Relook is the polling interval. Polling catches the changes that inotify misses. Default: 10 s.
 	Relook time.Duration
 	// Logger receives warnings. Default: discard.
 	Logger *slog.Logger
 }
 
-// maxPaths limits the number of paths that one Files sense watches.
+// maxPaths is the maximum number of paths that one sensor can watch.
 const maxPaths = 64
 
 func (c *FilesConfig) validate() error {
@@ -67,7 +67,7 @@ type Files struct {
 	seen  map[string]fingerprint // the last fingerprint of each path; absent before the first read
 }
 
-// NewFiles returns a sense that counts changes of files.
+// NewFiles returns a sensor that counts changes of files.
 func NewFiles(cfg FilesConfig) (*Files, error) {
 	cfg.Paths = slices.Clone(cfg.Paths)
 	if err := cfg.validate(); err != nil {

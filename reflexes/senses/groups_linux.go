@@ -38,8 +38,8 @@ func newCgroupFinder(proc string) (*cgroupFinder, error) {
 	return &cgroupFinder{proc: proc, hierarchies: procfs.ParseHierarchies(string(mounts)), self: procfs.ParseGroups(string(self))}, nil
 }
 
-// find returns the control groups that belong only to a process and its descendants. A group that contains the agent
-// counts as shared.
+// find returns the cgroups in which a process's resource usage can be measured. It leaves out any cgroup that also contains
+// the agent.
 func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 	b, err := procfs.ReadFile(filepath.Join(f.proc, strconv.Itoa(pid), "cgroup"))
 	if err != nil {
@@ -51,7 +51,8 @@ func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 		path, own := g.V1(controller), f.self.V1(controller)
 		if controller == "" {
 			path, own = g.V2(), f.self.V2()
-			if strings.HasSuffix(path, ".service/paused") { // use the parent group: a singleton's copy is in this subgroup only while paused
+			// A paused copy is temporarily in a child cgroup named "paused". Measure its normal cgroup, which is the parent.
+			if strings.HasSuffix(path, ".service/paused") {
 				path = filepath.Dir(path)
 			}
 		}

@@ -11,8 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// HostConfig configures the senses that read a file of /proc at an interval:
-// NewMemory, NewCPU, NewLoad and NewLimits.
+// HostConfig configures the sensors that poll files in /proc: NewMemory, NewCPU, NewLoad and NewLimits.
 type HostConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -23,8 +22,8 @@ type HostConfig struct {
 	Proc string
 }
 
-// validate fills in defaults, and rejects an interval above the given maximum. Callers choose the maximum so that a read can
-// be half a second late before the sense's values expire.
+// validate fills in defaults, and rejects a polling interval above maxInterval. With a longer interval, readings could
+// expire before the next poll. Callers include a margin of half a second for delays.
 func (c *HostConfig) validate(interval, most time.Duration) error {
 	if c.Interval == 0 {
 		c.Interval = interval
@@ -41,15 +40,14 @@ func (c *HostConfig) validate(interval, most time.Duration) error {
 	return nil
 }
 
-// procFileSense is a sense that reads a few files of /proc at an interval. It keeps them open, and allocates nothing when
-// it reads them.
+// procFileSense is a sensor that polls a few files in /proc. It keeps them open, and allocates nothing when it reads them.
 type procFileSense struct {
 	cfg   HostConfig
 	name  string
 	vars  []reflexes.VarID
 	paths []string // the files to read, relative to cfg.Proc
 	size  int      // the approximate size of each file, in bytes
-	// newParser returns the function that turns the files' contents into facts. It is called once for each Run.
+	// newParser returns the function that turns the files' contents into sensor readings. It is called once for each Run.
 	newParser func() func(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflexes.Fact, error)
 }
 
@@ -101,7 +99,7 @@ func (r *fileReader) read() (facts []reflexes.Fact, err error) {
 	return r.facts, err
 }
 
-// NewMemory returns a sense that reports the host's available memory and used swap.
+// NewMemory returns a sensor that reports the host's available memory and used swap.
 func NewMemory(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(200*time.Millisecond, time.Second*3/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of memory: %w", err)
@@ -128,7 +126,7 @@ func memoryFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact) ([]reflex
 		hostFact(reflexes.HostSwapUsed, reflexes.Float(swap), at)), nil
 }
 
-// NewCPU returns a sense that reports how busy the host's processors are.
+// NewCPU returns a sensor that reports how busy the host's processors are.
 func NewCPU(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(time.Second, time.Second*9/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of the CPU: %w", err)
@@ -180,7 +178,7 @@ func countCPUs(stat []byte) (n int) {
 	}
 }
 
-// NewLoad returns a sense that reports the host's load average and its number of processes.
+// NewLoad returns a sensor that reports the host's load average and its number of processes.
 func NewLoad(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of load: %w", err)
@@ -209,7 +207,7 @@ func appendLoadAverageFacts(at reflexes.Boot, files [][]byte, to []reflexes.Fact
 		hostFact(reflexes.HostPids, reflexes.Float(float64(load.Tasks)/float64(max(1, min(pids, threads)))), at)), nil
 }
 
-// NewLimits returns a sense that reports how much of the host's limit of open files is used.
+// NewLimits returns a sensor that reports how much of the host's limit of open files is used.
 func NewLimits(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of limits: %w", err)

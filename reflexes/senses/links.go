@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// linkTable holds the state of the host's network links, and turns updates into facts. It does no I/O. It is kept between
-// calls of Links.Run, so that changes in between are detected.
+// linkTable holds the state of the host's network links, and turns changes into sensor readings. It does no I/O. It is kept
+// between calls of Links.Run, so that changes in between are detected.
 type linkTable struct {
 	links map[int]*linkState
 	named []string // names of the network links that rules refer to explicitly
@@ -21,7 +21,7 @@ type linkState struct {
 	addresses int
 	gateway   bool // a default route leads through the link
 	downs     int64
-	reported  bool // the link's facts have been emitted in the current call of Links.Run
+	reported  bool // the link's state has been reported since the sensor last started
 }
 
 // maxLinks limits how many network links are tracked.
@@ -48,7 +48,7 @@ func (t *linkTable) reset() {
 	}
 }
 
-// set updates the name and state of one link, and appends the facts that changed.
+// set updates the name and state of one network link. It appends a sensor reading to dst for each value that changed.
 func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	l := t.links[index]
 	if l != nil && l.name != name { // rules know links by name, so treat a renamed link as a new one
@@ -130,8 +130,8 @@ func (t *linkTable) reportMissing(l *linkState, at reflexes.Boot, to []reflexes.
 		l.addressFact(at), l.gatewayFact(at))
 }
 
-// setLinksNamedByRules replaces the list of network links that rules refer to by name, and forgets the missing links that
-// are no longer on it.
+// setLinksNamedByRules records which network links the rules mention by name. A link that has disappeared is forgotten once
+// no rule mentions it.
 func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	t.named = names
 	for name, l := range t.missing {
@@ -143,8 +143,8 @@ func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Boot, to []
 	return to
 }
 
-// removeAbsentLinks removes the network links whose interface indexes are not in the given set. It reports as down the missing links
-// that rules refer to by name.
+// removeAbsentLinks removes every network link whose interface index is not in the given set. If a rule mentions such a link
+// by name, the link is still reported, as being down.
 func (t *linkTable) removeAbsentLinks(present map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	for index := range t.links {
 		if !present[index] {

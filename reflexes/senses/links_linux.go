@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// LinksConfig configures a Links sense.
+// LinksConfig configures the sensor for network links.
 type LinksConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -36,7 +36,7 @@ type Links struct {
 	table *linkTable // last known state of the links; accessed only by Run
 }
 
-// NewLinks returns a sense that reports the network links of the network namespace in which it runs.
+// NewLinks returns a sensor that reports the links of the network namespace in which it runs.
 func NewLinks(cfg LinksConfig) (*Links, error) {
 	cfg.Relist = orDefault(cfg.Relist, time.Minute)
 	cfg.Logger = loggerOrDiscard(cfg.Logger)
@@ -58,8 +58,8 @@ func (l *Links) Vars() []reflexes.VarID { return linkVars }
 const (
 	// linkBufferSize is the size of the socket's receive buffer, enough for some thousand unread changes.
 	linkBufferSize = 1 << 20
-	// relistDelay is how long a sense waits for further changes before it lists addresses, routes or units again. Changes
-	// of the links themselves are reported at once.
+	// relistDelay is how long a sensor collects further changes before it lists addresses, routes or systemd units again. A
+	// link going up or down is reported at once.
 	relistDelay = 100 * time.Millisecond
 	// netlinkTimeout limits how long the kernel may take to answer a listing.
 	netlinkTimeout = 10 * time.Second
@@ -119,9 +119,9 @@ type netlinkBatch struct {
 	err  error
 }
 
-// receiveNetlinkMessages reads the netlink socket until it is closed or fails. After an overflow, the kernel silently drops
-// all new messages until the queue is empty. The loss, which triggers a full listing, is therefore reported only once the
-// queue has drained. An earlier listing would be overwritten by the older queued messages, and would miss the dropped ones.
+// receiveNetlinkMessages reads the netlink socket until it is closed or fails. If the socket overflows, it asks for a full
+// resync, but only after draining the socket. There are two reasons to wait. The kernel keeps dropping messages until the
+// queue is empty, and old queued messages would overwrite the resync's result.
 func (r *linkWatchState) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
 	for lost := false; ; {
 		var n netlinkBatch
@@ -199,7 +199,8 @@ func (r *linkWatchState) watchLinks(ctx context.Context) error {
 	}
 }
 
-// updateLinksNamedByRules passes the link names that rules now refer to on to the link table, and emits the resulting facts.
+// updateLinksNamedByRules tells the link table which links the current rules mention by name. It emits any sensor readings
+// that change as a result.
 func (r *linkWatchState) updateLinksNamedByRules() {
 	r.facts = r.table.setLinksNamedByRules(r.currentNames(), r.cfg.Now(), r.facts[:0])
 	r.emitFacts()

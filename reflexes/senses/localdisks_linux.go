@@ -16,7 +16,7 @@ import (
 // localDisk is a file system on this host's own storage, as opposed to a network file system.
 type localDisk struct {
 	procfs.Mount
-	path string // the disk's name in rules: its mount point, or a path on it that a rule refers to
+	path string // the path by which rules refer to the disk: its mount point, or a path below that
 }
 
 // localTypes are the types of local file systems that can fill up.

@@ -7,19 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// mailbox is a reflexes.Inbox that is safe for concurrent use. It also tracks the current facts of each sense, to limit
-// their number and to make them unknown when the sense fails.
+// mailbox passes readings from the sensors' goroutines to one consumer. It also remembers each sensor's current values. That
+// lets it limit how many values a sensor has, and invalidate them when the sensor fails.
 //
 // Only one goroutine may call the take method; any goroutine may call the others. In the steady state they allocate nothing.
 type mailbox struct {
-	limit int // the most known facts that one sense may have
+	limit int // maximum number of current values that are tracked for one sensor
 	ready chan struct{}
 
 	mu      sync.Mutex
 	inbox   *reflexes.Inbox
 	known   map[factKey]knownFact
 	sources []sourceStats
-	scratch []reflexes.Fact // a scratch buffer for the facts to deliver
+	scratch []reflexes.Fact // reused buffer for the sensor readings to deliver
 }
 
 type factKey struct {
@@ -32,12 +32,13 @@ type knownFact struct {
 	source int
 }
 
-// sourceStats counts the facts from one source. A source is either one sense, or all callers of Set.Offer.
+// sourceStats counts the readings from one source. Each sensor is a source, and all callers of Set.Offer together are one
+// more.
 type sourceStats struct {
-	known      int   // facts that currently have a value
-	dropped    int64 // number of facts dropped because the source had reached its limit
+	known      int   // number of variables that currently have a value
+	dropped    int64 // readings dropped because the sensor already had too many values
 	lastFactAt reflexes.Boot
-	reported   bool // the source has emitted a fact in this run
+	reported   bool // the sensor has delivered a reading since it last started
 }
 
 func newMailbox(sources, limit int) *mailbox {
@@ -47,7 +48,7 @@ func newMailbox(sources, limit int) *mailbox {
 	}
 }
 
-// put adds the facts of the source with the given index, and wakes the consumer.
+// put adds readings from the source with the given index, and wakes the consumer.
 func (m *mailbox) put(source int, facts []reflexes.Fact) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -60,7 +61,8 @@ func (m *mailbox) put(source int, facts []reflexes.Fact) {
 	m.deliver(m.scratch)
 }
 
-// recordFact updates the known facts with f, and reports whether f is to be delivered.
+// recordFact stores a sensor reading as its variable's current value. It reports whether the reading should be passed on to
+// the consumer.
 func (m *mailbox) recordFact(source int, f *reflexes.Fact) bool {
 	o := &m.sources[source]
 	o.lastFactAt, o.reported = f.At, true
@@ -72,7 +74,9 @@ func (m *mailbox) recordFact(source int, f *reflexes.Fact) bool {
 			delete(m.known, key)
 			o.known--
 		}
-		return wasKnown || isEventVar(f.Var) // deliver "unknown" only if the consumer may hold a value; see mailbox.forget
+		// This reading clears a value, so deliver it only if there is one to clear. For an event counter, always deliver it:
+		// the consumer keeps counters that the mailbox has dropped.
+		return wasKnown || isEventVar(f.Var)
 	case !wasKnown && o.known >= m.limit:
 		o.dropped++
 		return false
@@ -94,15 +98,15 @@ func (m *mailbox) deliver(facts []reflexes.Fact) {
 	}
 }
 
-// take appends the waiting facts, oldest first.
+// take appends the waiting readings to dst, oldest first.
 func (m *mailbox) take(to []reflexes.Fact) []reflexes.Fact {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return append(to, m.inbox.Take()...)
 }
 
-// forget makes all variables of a source unknown. Event counters and their details are the exception: the consumer keeps
-// their last values.
+// forget invalidates the values of a sensor that has stopped, by reporting each as unknown. Values about past events, such
+// as the number of OOM kills, stay valid.
 func (m *mailbox) forget(source int, at reflexes.Boot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,14 +125,14 @@ func (m *mailbox) forget(source int, at reflexes.Boot) {
 	m.deliver(m.scratch)
 }
 
-// isEventVar reports whether a variable counts events (edges) or describes the last such event. These variables keep their
-// values while their sense is down, so that old events are not counted again.
+// isEventVar reports whether a variable counts events or describes the latest one. These variables keep their values while
+// their sensor is down, so that old events are not counted again.
 func isEventVar(id reflexes.VarID) bool {
 	info := id.Info()
 	return info.Edge || info.With != 0
 }
 
-// knownFacts returns the known facts, sorted.
+// knownFacts returns the latest reading of each variable that has a value, sorted.
 func (m *mailbox) knownFacts() []reflexes.Fact {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,7 +19,7 @@ type Meter struct {
 	known  map[Instance]meterState // state of the copies that were passed to the last Read
 }
 
-// meterState is the state that a Meter keeps for one Instance between requests.
+// meterState is what is remembered about a running copy between two measurements of its CPU and memory use.
 type meterState struct {
 	dirs      cgroupDirs
 	dirsFinal bool // the cgroups were found long enough after the copy's start to need no new lookup

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// namedTargets holds the targets that rules refer to by their exact name, without a wildcard. Senses report these targets
+// namedTargets lists the links, disks or units that rules mention by exact name, as in "link:eth0". A sensor reports these
 // even when they are missing, because a rule may be meant to detect that. It is safe for concurrent use.
 type namedTargets struct {
 	changed chan struct{} // signals a change of names

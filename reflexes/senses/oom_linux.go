@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// OOMConfig configures an OOM sense.
+// OOMConfig configures the sensor that counts OOM kills.
 type OOMConfig struct {
 	CopiesConfig
 	// Log is the path of the kernel's log. Default: /dev/kmsg.
@@ -30,7 +30,7 @@ type OOM struct {
 	// These fields are kept between calls of Run.
 	nextLogSeq      uint64                       // the sequence number of the next message in the kernel's log
 	copies          map[string]*copyOOMKillCount // OOM kill counts, keyed by copy id
-	hostKills       int64                        // kills since the sense first ran
+	hostKills       int64                        // OOM kills on the whole host since this sensor first ran
 	lastHostReading int64                        // last reading of the kernel's counter; -1 before the first
 }
 
@@ -55,7 +55,7 @@ func (k *copyOOMKillCount) applyReading(group uint64, n int64) (rose bool) {
 	return k.kills > before
 }
 
-// NewOOM returns a sense that counts OOM kills, for each copy and for the host.
+// NewOOM returns a sensor that counts OOM kills, for each copy and for the host.
 func NewOOM(cfg OOMConfig) (*OOM, error) {
 	cfg.Log = orDefault(cfg.Log, "/dev/kmsg")
 	cfg.Logger = loggerOrDiscard(cfg.Logger)
@@ -182,8 +182,9 @@ func (r *oomMonitorState) watchOOMKills(ctx context.Context) error {
 	}
 }
 
-// readCounters reads the kill counters of the cgroups that have signalled, or of all cgroups, and reports increases. If a
-// kill is still expected, it returns the delay until the next poll.
+// readCounters reads the OOM kill counters of the cgroups that have signalled, or of all cgroups, and reports increases. The
+// kernel signals just before it counts a kill. If a counter has not caught up with its signal yet, readCounters returns how
+// soon to poll again.
 func (r *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
 	now := r.o.cfg.Now()
 	for _, c := range r.tracker.copies {
@@ -318,7 +319,7 @@ func (r *oomMonitorState) applyVictimMessage(k oomVictim) {
 	}
 }
 
-// reportHostKills reports the kills on the host since the sense first ran.
+// reportHostKills reports the number of OOM kills on the whole host since this sensor first ran.
 func (r *oomMonitorState) reportHostKills() {
 	text, err := os.ReadFile(r.o.cfg.Proc + "/vmstat")
 	count, ok := procfs.Field(text, "oom_kill")

@@ -17,7 +17,7 @@ type oomVictim struct {
 // oomBatch holds the OOM notifications that have arrived since the last call of oomQueue.take.
 type oomBatch struct {
 	victims   []oomVictim
-	missed    bool                 // some log messages or victims were lost
+	missed    bool                 // the kernel's log or this queue overflowed, so the batch may lack some kills
 	signalled map[*oomCounter]bool // the counters whose eventfd has signalled
 	watches   map[int32]bool       // the inotify watches that have fired
 }

@@ -179,7 +179,7 @@ func (c *oomCounter) read(now reflexes.Boot) (int64, error) {
 // expectsKill reports whether the cgroup has just signalled a lack of memory, so that a kill may be about to be counted.
 func (c *oomCounter) expectsKill(now reflexes.Boot) bool { return now-c.signalledAt < killPollTime }
 
-// pollInterval returns the polling interval for an expected kill.
+// pollInterval returns how often to read the counter after the cgroup has run out of memory, until the kill shows up.
 func (c *oomCounter) pollInterval(now reflexes.Boot) time.Duration {
 	if c.eventfd != nil && now-c.signalledAt < fastKillPollTime {
 		return fastKillPollInterval

@@ -10,24 +10,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Targeted is a sense whose facts are all about one target.
+// Targeted is a sensor whose readings all describe the same object.
 type Targeted interface {
 	Sense
-	// Target returns the target of the sense's facts.
+	// Target returns the object that the sensor's readings describe.
 	Target() reflexes.Target
 }
 
-// OwnConfig configures an Own, which runs the user-declared senses.
+// OwnConfig configures the runner of user-defined sensors.
 type OwnConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Logger logs failures of the senses, like Config.Logger. Default: discard.
+	// Logger logs failures of the sensors. Default: discard.
 	Logger *slog.Logger
 }
 
-// Own combines the user-declared senses into one Sense, so that they can be replaced while a Set runs. Each of them fails
-// independently. They all report the same variables, so demand is decided by target: a sense runs if a rule selects its
-// target, or if it was named in Own.Request. All of them run while something other than a rule reads those variables.
+// Own runs the sensors that users declare. It presents them as a single sensor, so that they can be added and removed at run
+// time. Each of them fails independently. A sensor runs only if a rule refers to it, or if it was requested by name. All of
+// them run while something other than a rule reads their variables.
 type Own struct {
 	cfg OwnConfig
 
@@ -35,11 +35,11 @@ type Own struct {
 	list           []Targeted
 	readers        []*reflexes.Rule
 	otherReaders   bool
-	requestedNames []string      // names of the senses to run even if no rule reads them; set by Own.Request
-	changed        chan struct{} // closed when the wanted senses may have changed
+	requestedNames []string      // names of the sensors that must run even if no rule uses them
+	changed        chan struct{} // closed when sensors may have to be started or stopped
 }
 
-// NewOwn returns an empty collection of user-declared senses.
+// NewOwn returns an empty collection of user-defined sensors.
 func NewOwn(cfg OwnConfig) (*Own, error) {
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the senses of users: %w", errNoClock)
@@ -48,8 +48,8 @@ func NewOwn(cfg OwnConfig) (*Own, error) {
 	return &Own{cfg: cfg, otherReaders: true, changed: make(chan struct{})}, nil
 }
 
-// Set replaces the senses, which must have distinct targets. A sense that is already in
-// the list keeps running.
+// Set replaces the user-defined sensors, which must have distinct targets. A sensor that is in both the old and the new list
+// keeps running.
 func (o *Own) Set(list []Targeted) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -57,8 +57,8 @@ func (o *Own) Set(list []Targeted) {
 	o.notifyChanged()
 }
 
-// Request replaces the names of the senses that run although no rule reads them. Call
-// Set.NeedFor afterwards.
+// Request makes the named sensors run even if no rule uses them. Each call replaces the previous list. Call Set.NeedFor
+// afterwards.
 func (o *Own) Request(names []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -66,14 +66,14 @@ func (o *Own) Request(names []string) {
 	o.notifyChanged()
 }
 
-// hasRequests reports whether the last Request named any sense.
+// hasRequests reports whether any sensor has been asked to run regardless of the rules.
 func (o *Own) hasRequests() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.requestedNames) > 0
 }
 
-// setReaders implements readerAware. Until it is called, all senses run.
+// setReaders records who uses the sensors' values, so that unused sensors can stop. Until it is called, all sensors run.
 func (o *Own) setReaders(readers []*reflexes.Rule, others bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -86,7 +86,7 @@ func (o *Own) notifyChanged() {
 	o.changed = make(chan struct{})
 }
 
-// wantedSenses returns the senses that should run, and a channel that is closed when they change.
+// wantedSenses returns the sensors that should be running, and a channel that is closed when that list changes.
 func (o *Own) wantedSenses() (list []Targeted, changed <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -115,9 +115,9 @@ func (o *Own) Vars() []reflexes.VarID {
 	return []reflexes.VarID{reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText, reflexes.SenseSubject, reflexes.SenseCount}
 }
 
-// Run implements Sense.
+// Run starts and stops the user-defined sensors as they are needed, until ctx ends.
 func (o *Own) Run(ctx context.Context, emit Emit) error {
-	running := map[Targeted]func(){} // by sense: a function that stops it and waits for it
+	running := map[Targeted]func(){} // for each running sensor, a function that stops it and waits for it
 	defer func() {
 		for _, end := range running {
 			end()
@@ -157,7 +157,7 @@ func (o *Own) startSense(ctx context.Context, s Targeted, emit Emit) (end func()
 	ctx, cancel := context.WithCancel(ctx)
 	k := senseRunner{
 		sense: s, log: o.cfg.Logger, emit: emit,
-		demand:   func() (bool, <-chan struct{}) { return true, nil }, // always wanted: Own.Run stops a sense by cancelling its context
+		demand:   func() (bool, <-chan struct{}) { return true, nil }, // keep the sensor running until its context is cancelled
 		setState: func(State, string) {},
 		forget:   func() { emit(appendUnknown(nil, s.Target(), o.cfg.Now(), nonEventVars(s.Vars())...)) },
 	}
@@ -169,7 +169,8 @@ func (o *Own) startSense(ctx context.Context, s Targeted, emit Emit) (end func()
 	}
 }
 
-// nonEventVars returns the variables that become Unknown while their sense is down.
+// nonEventVars filters out the variables that count or describe events. The remaining ones become Unknown while their sensor
+// is down.
 func nonEventVars(ids []reflexes.VarID) []reflexes.VarID {
 	return slices.DeleteFunc(slices.Clone(ids), isEventVar)
 }

@@ -17,15 +17,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// PressureConfig configures a Pressure sense.
+// PressureConfig configures the sensor for the host's CPU, memory and I/O pressure (PSI).
 type PressureConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
 	// Dir holds the files cpu, memory and io. Default: /proc/pressure.
 	Dir string
-	// Interval is the time between two reads under pressure, or at all times if the kernel refuses PSI triggers. Default: 40
-	// ms. A rule must act within 60 ms after a threshold is crossed; on a loaded host, the default leaves 15 ms of that for
-	// the action.
+	// Interval is the time between two reads while the host is under pressure. If the kernel refuses PSI triggers, it
+	// applies at all times. The default of 40 ms lets a rule act within the required 60 ms of a threshold being crossed,
+	// even on a loaded host.
 	Interval time.Duration
 	// Refresh is how often an unchanged value is reported. It is also the time between two reads while there is no
 	// pressure. Default: 500 ms.
@@ -64,7 +64,7 @@ type Pressure struct {
 	changed     chan struct{} // signals a change of slowPolling
 }
 
-// NewPressure returns a sense that reports the host's CPU, memory and I/O pressure (PSI).
+// NewPressure returns a sensor that reports the host's CPU, memory and I/O pressure (PSI).
 func NewPressure(cfg PressureConfig) (*Pressure, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of pressure: %w", err)
@@ -134,8 +134,8 @@ const (
 	slowPollAfter = 1500 * time.Millisecond
 )
 
-// pollPressure reads the pressure at intervals of cfg.Interval. If the kernel's triggers are available (wake is not nil), it
-// reads that often only after they have signalled pressure, and otherwise at intervals of cfg.Refresh.
+// pollPressure reads the host's pressure until ctx ends. It polls slowly (cfg.Refresh) while there is none, and fast
+// (cfg.Interval) once a kernel trigger signals some. Without kernel triggers, it polls fast whenever a rule uses the values.
 func (p *Pressure) pollPressure(ctx context.Context, g *pressureGauge, wake <-chan struct{}, emit Emit) error {
 	tick := time.NewTimer(time.Hour)
 	defer tick.Stop()
@@ -227,16 +227,16 @@ func (g *pressureGauge) add(f *procfs.File, t reflexes.Target, step time.Duratio
 		span time.Duration
 	}{{some1, false, time.Second}, {some10, false, 10 * time.Second}, {full1, true, time.Second}, {full10, true, 10 * time.Second}} {
 		if r.id != 0 {
-			// Keep about one reading per twentieth of the span. The minimum distance between readings is half of that,
-			// because read times jitter: with the full distance, often only every second reading would be kept.
+			// The window should hold at least 20 samples. Accept samples at half the planned spacing, so that timer jitter
+			// does not get a slightly early one discarded.
 			m.ratios = append(m.ratios, pressureRatio{id: r.id, full: r.full, window: newCounterWindow(r.span, max(step, r.span/20)/2)})
 		}
 	}
 	g.meters = append(g.meters, m)
 }
 
-// readAll reads all files and returns the facts that changed or are due for a refresh. They
-// are valid until the next call.
+// readAll reads all files and returns the readings that changed or are due for a refresh. They are valid until the next
+// call.
 func (g *pressureGauge) readAll() ([]reflexes.Fact, error) {
 	g.facts = g.facts[:0]
 	for _, m := range g.meters {

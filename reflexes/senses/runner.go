@@ -11,21 +11,21 @@ import (
 	"time"
 )
 
-// senseRunner runs one sense while it is wanted, and restarts it after a failure. The delay
-// doubles until the sense has worked for a while.
+// senseRunner runs one sensor for as long as its values are needed, and restarts it after a failure. The restart delay
+// doubles until the sensor has worked for a while.
 type senseRunner struct {
 	sense Sense
 	log   *slog.Logger
 	emit  Emit
-	// demand reports whether the sense is wanted, with a channel that is closed when that changes.
+	// demand reports whether the sensor should be running. The channel is closed when the answer changes.
 	demand func() (wanted bool, changed <-chan struct{})
-	// setState is called with each new state of the sense, and the reason for it.
+	// setState is called with each new state of the sensor, and the reason for it.
 	setState func(state State, reason string)
-	// forget is called when the sense's facts become Unknown.
+	// forget is called when the sensor has stopped, to invalidate the values that it reported.
 	forget func()
 }
 
-// run runs and restarts the sense. It returns when ctx has ended and the sense has stopped.
+// run runs and restarts the sensor. It returns when ctx has ended and the sensor has stopped.
 func (k *senseRunner) run(ctx context.Context) {
 	retryDelay := firstRetryDelay
 	for {
@@ -67,24 +67,24 @@ func (k *senseRunner) run(ctx context.Context) {
 	}
 }
 
-// resettable is a sense that, when it restarts, reports what has changed since its previous run. That is right after a
-// failure. After a time in which nobody needed the sense, it must be reset, so that old changes are not reported.
+// resettable is a sensor that remembers state between runs. After a failure, this lets it report the changes that it missed.
+// If it was stopped on purpose, it must be reset, so that it does not report stale changes.
 type resettable interface {
-	// reset forgets the previous state with which the sense compares, but keeps its counters. It is not called while the
-	// sense runs.
+	// reset discards the baseline from which the sensor detects changes, but keeps its counters. It is not called while the
+	// sensor runs.
 	reset()
 }
 
-// resetSense resets an idle sense, so that its next reader sees no changes from the idle time.
+// resetSense resets a sensor that was stopped on purpose, so that it does not later report changes from the time when it was
+// off.
 func resetSense(s Sense) {
 	if r, ok := s.(resettable); ok {
 		r.reset()
 	}
 }
 
-// runWhileWanted runs the sense until it fails or is no longer wanted; only a failure is an error. ranLong reports whether
-// the sense worked for at least maxRetryDelay. If this run follows a failure (isRetry), reaching that time is logged as a
-// recovery.
+// runWhileWanted runs the sensor until it fails or is no longer needed. Only a failure is an error. The first result reports
+// whether the sensor worked for at least maxRetryDelay. If a retry works for that long, the sensor is logged as recovered.
 func (k *senseRunner) runWhileWanted(ctx context.Context, isRetry bool) (ranLong bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
@@ -117,7 +117,7 @@ func (k *senseRunner) runWhileWanted(ctx context.Context, isRetry bool) (ranLong
 	return ranLong, err
 }
 
-// runOnce runs the sense once, and turns a panic into an error.
+// runOnce runs the sensor once, and turns a panic into an error.
 func (k *senseRunner) runOnce(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -128,7 +128,7 @@ func (k *senseRunner) runOnce(ctx context.Context) (err error) {
 	return k.sense.Run(ctx, k.emit)
 }
 
-// recordFailure marks the sense as unavailable and logs the error. Only the first failure in a row is logged as a warning.
+// recordFailure marks the sensor as unavailable and logs the error. Only the first failure in a row is logged as a warning.
 func (k *senseRunner) recordFailure(err error, retry time.Duration) {
 	reason, _, _ := strings.Cut(err.Error(), "\n")
 	k.setState(StateUnavailable, reason)

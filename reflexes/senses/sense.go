@@ -9,20 +9,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Emit delivers facts atomically and in order: no consumer sees some of them without the others. It never blocks, does
-// not retain the slice, and may be called from any goroutine.
+// Emit delivers sensor readings atomically and in order: no consumer sees some of them without the others. It never blocks,
+// does not retain the slice, and may be called from any goroutine.
 type Emit func(facts []reflexes.Fact)
 
-// Sense is one source of facts.
+// Sense is a sensor: it measures one aspect of the host, such as memory or disks, and reports values for rules to use.
 type Sense interface {
 	// Name returns a unique, readable name.
 	Name() string
-	// Vars returns the sense's variables. No other sense of a Set may report them for the
-	// same targets.
+	// Vars returns the variables that the sensor measures, such as disk.free_ratio. Two sensors must not report the same
+	// variable for the same object.
 	Vars() []reflexes.VarID
-	// Run emits facts until ctx ends, and joins its goroutines before it returns. After an error it is called again
-	// later, but never concurrently. When a target disappears, Run emits that target's facts once more, without
-	// values.
+	// Run emits readings until ctx ends, and joins its goroutines before it returns. After an error it is called again
+	// later, but never concurrently. When an observed object disappears, Run reports its variables as unknown.
 	Run(ctx context.Context, emit Emit) error
 }
 
@@ -31,9 +30,9 @@ type Clock func() reflexes.Boot
 
 var errNoClock = errors.New("needs the boot clock (Now)")
 
-// pollEvery calls read at once and then at each interval, until ctx ends or read fails. A call may be late but is never
-// early, and missed ticks are skipped. All senses tick at the same instants of the boot clock, because a wake-up costs
-// more than most reads.
+// pollEvery runs the callback at once and then at each interval, until ctx ends or the callback fails. A call may be late
+// but is never early, and missed ticks are skipped. Ticks are aligned so that all sensors wake up together, because a
+// wake-up costs more than most reads.
 func pollEvery(ctx context.Context, now Clock, interval time.Duration, read func() error) error {
 	wait := untilNextTick(now(), interval)
 	if wait < interval/2 { // skip a first tick that is too close: a rate over so short a time is meaningless
@@ -64,17 +63,18 @@ func untilNextTick(now reflexes.Boot, interval time.Duration) time.Duration {
 	return wait
 }
 
-// hostFact returns a fact about the host, without a cause.
+// hostFact builds a sensor reading that describes the host as a whole.
 func hostFact(id reflexes.VarID, v reflexes.Value, at reflexes.Boot) reflexes.Fact {
 	return reflexes.Fact{Var: id, Target: reflexes.Host(), Value: v, At: at}
 }
 
-// fact returns a fact about a target, without a cause.
+// fact builds a sensor reading: the value of one variable of a target at the given time.
 func fact(id reflexes.VarID, t reflexes.Target, v reflexes.Value, at reflexes.Boot) reflexes.Fact {
 	return reflexes.Fact{Var: id, Target: t, Value: v, At: at}
 }
 
-// appendUnknown appends facts that make some variables of a target Unknown.
+// appendUnknown appends an empty reading for each of the given variables. That tells the rule engine that their values are
+// no longer known.
 func appendUnknown(to []reflexes.Fact, t reflexes.Target, at reflexes.Boot, ids ...reflexes.VarID) []reflexes.Fact {
 	for _, id := range ids {
 		to = append(to, fact(id, t, reflexes.Value{}, at))

@@ -16,18 +16,18 @@ import (
 
 // The limits and retry delays of a Set.
 const (
-	maxFacts        = 8192 // maximum number of current values that one sense may report
+	maxFacts        = 8192 // maximum number of current values that one sensor may report
 	firstRetryDelay = time.Second
 	maxRetryDelay   = time.Minute
 )
 
 // Config configures a Set.
 type Config struct {
-	// Senses are the senses to run: at least one, each with a unique name.
+	// Senses are the sensors to run: at least one, each with a unique name.
 	Senses []Sense
 	// Now is the boot clock; required.
 	Now Clock
-	// Logger logs when a sense begins to fail, and when it has worked again for a minute. Default: discard.
+	// Logger logs when a sensor begins to fail, and when it has worked again for a minute. Default: discard.
 	Logger *slog.Logger
 }
 
@@ -51,50 +51,50 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// A Set runs several senses, and buffers the facts that they report. All its methods may be called from any goroutine,
-// but only one goroutine may fetch facts (Ready, Take), and Run may be called only once.
+// A Set runs several sensors and buffers their readings. Its methods may be called from any goroutine. However, only one
+// goroutine may consume the readings, and Run may be called only once.
 type Set struct {
 	cfg  Config
 	box  *mailbox
 	jobs []*senseJob
 }
 
-// senseJob is one sense of a Set, with its state and whether it should run.
+// senseJob holds one sensor, its current state, and whether it should be running.
 type senseJob struct {
 	sense Sense
 	index int
 
 	mu      sync.Mutex
 	wanted  bool
-	changed chan struct{} // closed, and replaced, when the field wanted changes
+	changed chan struct{} // closed and replaced whenever the sensor should start or stop
 	state   State
 	reason  string
 	since   reflexes.Boot
 }
 
-// State is the state of a sense.
+// State says whether a sensor is idle, running or unavailable.
 type State string
 
-// The states of a sense.
+// The states of a sensor.
 const (
-	StateIdle        State = "idle"        // nobody reads the sense's variables
-	StateRunning     State = "running"     // the sense emits facts
-	StateUnavailable State = "unavailable" // the sense has failed, and will be tried again
+	StateIdle        State = "idle"        // the sensor is off, because nothing uses its values
+	StateRunning     State = "running"     // the sensor is reporting values
+	StateUnavailable State = "unavailable" // the sensor has failed, and will be tried again
 )
 
-// Status describes one sense.
+// Status describes the state and activity of one sensor.
 type Status struct {
 	Name   string        `json:"name"`
 	State  State         `json:"state"`
-	Reason string        `json:"reason,omitempty"` // why the sense is unavailable
-	Since  reflexes.Boot `json:"since"`            // when the sense entered State
-	Age    time.Duration `json:"age"`              // the age of the sense's last fact; -1 if there is none in this run
-	Facts  int           `json:"facts"`            // the number of the sense's facts that have a value
-	// Dropped counts the facts that were discarded because the sense had too many.
+	Reason string        `json:"reason,omitempty"` // why the sensor is unavailable
+	Since  reflexes.Boot `json:"since"`            // when the sensor's state last changed
+	Age    time.Duration `json:"age"`              // time since the sensor's latest reading; -1 if it has had none since it started
+	Facts  int           `json:"facts"`            // how many values the sensor currently reports
+	// Dropped counts the readings that were discarded because the sensor reported too many distinct values.
 	Dropped int64 `json:"dropped,omitempty"`
 }
 
-// New validates cfg and returns a Set. No sense runs before Run is called.
+// New validates cfg and returns a Set. No sensor runs before Run is called.
 func New(cfg Config) (*Set, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -106,9 +106,9 @@ func New(cfg Config) (*Set, error) {
 	return s, nil
 }
 
-// NeedFor declares which variables are needed: those that the rules read, and the extra ones in vars. Senses poll at their
-// expensive fast rate only for rules. A sense with no needed variable stops, and its values become unknown. Dependencies are
-// added: a windowed count needs its counter, and exit.oom needs oom.count. NeedFor may be called before Run.
+// NeedFor selects which sensors run: those that measure a variable that a rule reads, or one of the extra variables. The
+// other sensors stop, and their values become unknown. Dependencies are included; for example, exit.oom needs oom.count. An
+// extra variable may be polled more slowly than one that a rule reads. NeedFor may be called before Run.
 func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	reads := make([]map[reflexes.VarID]bool, len(rules))
 	for i, r := range rules {
@@ -132,8 +132,8 @@ func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	}
 }
 
-// readerAware is a sense that adapts to the readers of its variables. setReaders receives the rules that read them, and
-// whether there are any other readers. It may be called at any time.
+// readerAware is a sensor that needs to know who uses its values, for example to choose its polling rate. It is told which
+// rules use them, and whether anything else does. Its method may be called at any time.
 type readerAware interface {
 	setReaders(readers []*reflexes.Rule, others bool)
 }
@@ -157,21 +157,22 @@ func senseProvidesAnyVar(s Sense, need map[reflexes.VarID]bool) bool {
 	return slices.ContainsFunc(s.Vars(), func(id reflexes.VarID) bool { return need[id] })
 }
 
-// Ready signals that there are facts to take.
+// Ready returns a channel that signals when new sensor readings are waiting.
 func (s *Set) Ready() <-chan struct{} { return s.box.ready }
 
-// Take appends the facts that have arrived since its last call to the slice, oldest first. Repeated values are merged; see
-// reflexes.Inbox. A fact without a value means that its variable is now unknown.
+// Take removes the waiting sensor readings and appends them to dst, oldest first. Repeated readings of a variable are
+// merged; see reflexes.Inbox. A reading without a value means that its variable is now unknown.
 func (s *Set) Take(to []reflexes.Fact) []reflexes.Fact { return s.box.take(to) }
 
-// Offer adds facts that come from outside the senses, such as exits, check results and the states of other hosts. It
-// never blocks. The Set forgets such a fact only when it is offered again without a value.
+// Offer adds readings that do not come from a sensor, such as exits, health check results and the states of other hosts. It
+// never blocks. Each value is remembered until the caller clears it, by passing a reading with the zero Value.
 func (s *Set) Offer(facts []reflexes.Fact) { s.box.put(len(s.jobs), facts) }
 
-// Known returns the known facts, sorted by variable and target.
+// Known returns the latest reading of everything that currently has a value, sorted by variable and then by the object
+// measured.
 func (s *Set) Known() []reflexes.Fact { return s.box.knownFacts() }
 
-// Status returns the status of each sense, in the order of Config.
+// Status returns the status of each sensor, in the order in which the sensors were configured.
 func (s *Set) Status() []Status {
 	now := s.cfg.Now()
 	out := make([]Status, len(s.jobs))
@@ -187,8 +188,7 @@ func (s *Set) Status() []Status {
 	return out
 }
 
-// Run runs the senses until ctx ends, and returns when all have ended. A failed sense
-// does not affect the others.
+// Run runs the sensors until ctx ends, and returns when all have stopped. A failed sensor does not affect the others.
 func (s *Set) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, j := range s.jobs {
@@ -222,7 +222,7 @@ func (j *senseJob) setWanted(wanted bool) {
 	}
 }
 
-// isWanted reports whether the sense is wanted, with a channel that is closed when that changes.
+// isWanted reports whether the sensor should be running. The channel is closed when the answer changes.
 func (j *senseJob) isWanted() (wanted bool, changed <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

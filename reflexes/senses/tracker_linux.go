@@ -10,21 +10,21 @@ import (
 // group after its start.
 const groupLookupInterval = 5 * time.Second
 
-// openCopyFiles holds a sense's open files for one copy.
+// openCopyFiles is the set of /proc and cgroup files that a sensor keeps open to measure one copy.
 type openCopyFiles interface {
 	comparable
 	close()
 }
 
-// copyTracker follows the list of copies for one run of a sense. It opens the sense's files for each copy, and closes them
-// when the copy ends or changes.
+// copyTracker keeps a sensor's open files in sync with the copies on this host. It opens the files for each running copy,
+// and closes them when the copy ends or changes.
 type copyTracker[F openCopyFiles] struct {
 	cfg    CopiesConfig
 	finder *cgroupFinder
 	open   func(Copy, cgroupDirs) (F, error)
 	vars   []reflexes.VarID
 	copies map[string]*trackedCopy[F]
-	facts  []reflexes.Fact // a buffer that the sense reuses for its facts
+	facts  []reflexes.Fact // reused buffer for the readings of the current poll
 
 	changed    <-chan struct{}
 	lookedUpAt reflexes.Boot
@@ -33,7 +33,7 @@ type copyTracker[F openCopyFiles] struct {
 type trackedCopy[F openCopyFiles] struct {
 	copy  Copy
 	dirs  cgroupDirs
-	files F // the sense's open files for the copy; the zero value if the copy does not run
+	files F // the open files from which the copy is measured; the zero value if it does not run
 }
 
 func newCopyTracker[F openCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDirs) (F, error), vars []reflexes.VarID) (*copyTracker[F], error) {
@@ -44,8 +44,8 @@ func newCopyTracker[F openCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDir
 	return &copyTracker[F]{cfg: cfg, finder: finder, open: open, vars: vars, copies: map[string]*trackedCopy[F]{}}, nil
 }
 
-// refresh updates the tracked copies if their list has changed or groupLookupInterval has passed. For a copy that has ended
-// or changed, it appends facts to t.facts that make the copy's variables unknown.
+// refresh updates the tracked copies if their list has changed or groupLookupInterval has passed. If a copy has ended or
+// changed, its old measurements no longer apply, so refresh adds readings that clear them.
 func (t *copyTracker[F]) refresh() {
 	now := t.cfg.Now()
 	select {

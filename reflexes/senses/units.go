@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// unitTable holds the state of systemd's units, and turns updates into facts. It does no I/O. It is kept between calls of
-// Units.Run, so that a unit's failure in between is detected.
+// unitTable holds the state of systemd's units, and turns changes into sensor readings. It does no I/O. It is kept between
+// calls of Units.Run, so that a unit's failure in between is detected.
 type unitTable struct {
 	units  map[string]*unitState
 	listed bool // the first listing is complete, so any unit that appears later is new
@@ -16,7 +16,7 @@ type unitTable struct {
 type unitState struct {
 	active, sub string
 	failures    int64
-	reported    bool // the unit's facts have been emitted in the current call of Units.Run
+	reported    bool // the unit's state has been reported since the sensor last started
 	seen        bool // the unit is in the current listing
 }
 
@@ -46,8 +46,8 @@ func (t *unitTable) reset() {
 	}
 }
 
-// set updates a unit's ActiveState and SubState, and appends the facts that changed. An empty state leaves the old one in
-// place.
+// set updates a systemd unit's ActiveState and SubState. It appends a sensor reading to dst for each value that changed. An
+// empty state leaves the old one in place.
 func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
 	if isIgnoredUnit(name) {
 		return to

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// UnitsConfig configures a Units sense.
+// UnitsConfig configures the sensor for systemd units.
 type UnitsConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -23,7 +23,7 @@ type UnitsConfig struct {
 	Socket string
 	// Relist is how often all units are listed, in addition to signals. Default: 1 min.
 	Relist time.Duration
-	// Logger is the sense's logger. Default: discard.
+	// Logger is the sensor's logger. Default: discard.
 	Logger *slog.Logger
 }
 
@@ -35,7 +35,7 @@ type Units struct {
 	table *unitTable // last known state of the units; accessed only by Run
 }
 
-// NewUnits returns a sense that reports the states of systemd's units.
+// NewUnits returns a sensor that reports the states of systemd's units.
 func NewUnits(cfg UnitsConfig) (*Units, error) {
 	cfg.Socket = orDefault(cfg.Socket, pid1.Socket)
 	cfg.Relist = orDefault(cfg.Relist, time.Minute)
@@ -133,7 +133,8 @@ func (r *unitWatchState) watchUnits(ctx context.Context) error {
 	}
 }
 
-// handleSignal handles a D-Bus signal of systemd, and schedules a listing if the signal requires one.
+// handleSignal applies a D-Bus signal from systemd. If units may have been removed or reloaded, it schedules a fresh listing
+// of all units.
 func (r *unitWatchState) handleSignal(s *dbus.Signal) {
 	if r.applySignal(s) {
 		r.scheduleUnitListing()
@@ -199,8 +200,8 @@ type unitRow struct {
 	JobPath                                         dbus.ObjectPath
 }
 
-// listUnits lists all units and compares them with the table. It first applies the D-Bus signals that systemd sent before
-// its reply; otherwise a unit's failure that is in both would count twice.
+// listUnits fetches all units from systemd and reports what has changed. It first applies the D-Bus signals that are older
+// than the reply. Otherwise one failure could be counted twice: from the list, and again from its signal.
 func (r *unitWatchState) listUnits(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
 	defer cancel()

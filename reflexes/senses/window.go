@@ -2,8 +2,8 @@ package senses
 
 import "time"
 
-// counterWindow keeps the recent readings of a counter, to compute its growth. The field span is how far back they reach,
-// and step is the minimum time between two of them. It does no I/O. All times must come from one monotonic clock.
+// counterWindow keeps the recent readings of a counter, to compute its growth over a sliding time window. It does no I/O.
+// All times must come from one monotonic clock.
 type counterWindow struct {
 	span, step time.Duration
 	ring       []counterReading // ring buffer of n readings, the oldest at index head
@@ -15,8 +15,8 @@ type counterReading struct {
 	value int64
 }
 
-// newCounterWindow returns a window of the length span, which keeps at most one reading for each interval of the length
-// step.
+// newCounterWindow returns a sliding window that covers the given time span. The readings that it stores are at least
+// minSpacing apart.
 func newCounterWindow(span, step time.Duration) *counterWindow {
 	return &counterWindow{span: span, step: step, ring: make([]counterReading, int(span/step)+2)}
 }
@@ -52,12 +52,12 @@ func (w *counterWindow) growthSinceOldest(at time.Duration, value int64, least t
 	return value - first.value, over, over >= least && over > 0
 }
 
-// storeReading stores a reading, unless one was stored less than a step ago.
+// storeReading stores a reading, unless it follows the previous one by less than w.minSpacing.
 func (w *counterWindow) storeReading(at time.Duration, value int64) {
 	if w.n > 0 && at-w.readingAt(w.n-1).at < w.step {
 		return
 	}
-	if w.n == len(w.ring) { // cannot happen while readings are at least a step apart
+	if w.n == len(w.ring) { // cannot happen: the ring is sized for readings that are w.minSpacing apart
 		w.head = (w.head + 1) % len(w.ring)
 		w.n--
 	}

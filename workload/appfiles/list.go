@@ -45,14 +45,14 @@ type Entry struct {
 	Private bool `json:"private,omitempty"`
 }
 
-// Data returns the name of a file's content in its package.
+// Data returns the path inside the package at which this file's content is stored.
 func (e Entry) Data() string { return path.Join(DataName, e.Path) }
 
 // List holds the entries of a packed file or directory. The first entry is that file or directory itself, and each directory
 // comes before its content.
 type List []Entry
 
-// ErrNoSource is returned for a package that Pack has not made, and that therefore has no valid list of files.
+// ErrNoSource is returned for a package without a valid file list. Only packages created by the function Pack have one.
 var ErrNoSource = errors.New("the package was not made of the source of a file or a volume; name the local path as source, and apply again")
 
 // maxList is the size limit of a list, in bytes.

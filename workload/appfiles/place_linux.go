@@ -29,8 +29,8 @@ type Item struct {
 	Owner    Owner
 	Writable bool
 	ForAll   bool // make the item readable by every user, whatever its modes in Source are
-	// Covered lists the paths inside a directory item that may be mount points in the copy. Replacing or removing such a
-	// path would detach the mount.
+	// Covered lists the subpaths of this directory on which something else may be mounted in the running copy. Replacing or
+	// removing such a path would detach the mount.
 	Covered []string
 	// Epoch is an arbitrary string. Changing it forces Place.Write to write the item again.
 	Epoch string
@@ -41,12 +41,12 @@ type Place string
 
 // The subdirectories of a Place, the directory with a copy's declared files.
 const (
-	openDir    = "files"   // items that the copy accesses by their host path; only the copy's user may enter
+	openDir    = "files"   // files that the copy opens directly, without a bind mount; private to its user
 	mountedDir = "mounted" // items that are bind-mounted; only the agent may enter
 	stampsDir  = "stamps"  // a hash of each fully written item, to detect whether it needs rewriting
 )
 
-// OpenDir returns the directory of the items that the copy reaches by their path on the host; see Item.Open.
+// OpenDir returns the host directory for the files that the copy opens directly, without a bind mount.
 func (p Place) OpenDir() string { return filepath.Join(string(p), openDir) }
 
 // Path returns the path of an item on the host.
@@ -123,9 +123,8 @@ func (p Place) Write(ctx context.Context, items []Item, user Owner, running bool
 	return nil
 }
 
-// removeUnwantedEntries removes the entries of parent's subdirectory dir that the keep callback rejects. A directory that contains
-// one of the paths in the list deep is not removed, but cleaned recursively. For both tests, the names of the entries are
-// prefixed with the path at.
+// removeUnwantedEntries deletes the entries of a directory that the keep callback rejects. If a rejected subdirectory
+// contains one of keptPaths, it is cleaned recursively instead. Entries are matched as pathPrefix/NAME.
 func removeUnwantedEntries(parent *os.Root, dir, at string, keep func(string) bool, deep []string) error {
 	root, err := parent.OpenRoot(dir)
 	if err != nil {
@@ -238,8 +237,8 @@ func (t *tree) overwrite(e Entry, owner Owner) error {
 	return errors.Join(f.Truncate(e.Size), owner.chownIfRoot(f.Chown), f.Chmod(e.Mode), f.Sync())
 }
 
-// replace makes the file tree at the list's first path match the list exactly. It writes only the entries that differ, and
-// leaves alone the mount points that are listed in covered.
+// replace makes a file or directory tree on disk match the list exactly. The list's first entry is the root of that tree.
+// Only entries that differ are written, and the given mount points are left alone.
 func (t *tree) replace(ctx context.Context, list List, owner Owner, covered []string) error {
 	name, wanted := list[0].Path, list.ByPath()
 	var todo List

@@ -233,8 +233,8 @@ func (t *tree) stageEntry(stage *os.Root, name string, e Entry) error {
 	return nil
 }
 
-// installEntry moves a staged entry to its path, or removes that path if the entry has no Kind. If mayReplace refuses or
-// another file is in the way, it appends the path to the list kept instead.
+// installEntry moves a staged file into place, or removes the existing file if the entry has no Kind. It skips the entry if
+// the policy refuses or another file is in the way. It returns the updated list of skipped paths.
 func (t *tree) installEntry(ctx context.Context, stage *os.Root, name string, e Entry, mayReplace replacePolicy, kept []string) ([]string, error) {
 	now, err := t.lstat(e.Path)
 	if err := errors.Join(err, ctx.Err()); err != nil || now == nil && e.Kind == "" {

@@ -45,24 +45,26 @@ const noSource = "none"
 // method applies them.
 type Volume struct {
 	Own       string // the directory of the copy
-	Dir       string // the volume's directory, relative to the copy's directory (Own)
+	Dir       string // the volume's directory, relative to the copy's directory
 	Digest    string // digest of the package that fills the volume; empty if the volume has no source
 	Source    string // directory into which the source package is unpacked
 	File      string // if the source is a single file: its name inside the volume
 	KeepFirst bool   // never remove the files with which the volume was first filled
 
-	Owner  *Owner       // owner for a new or empty volume; nil means the owner of the copy's directory
-	Mode   *fs.FileMode // mode for a new or empty volume, or for File if that is set; nil: as in the source
-	ForAll bool         // make the top directory of a new or empty volume writable by every user
+	Owner *Owner // owner for a new or empty volume; nil means the owner of the copy's directory
+	// Mode sets the permissions of a new or empty volume's directory. If the source is a single file, it applies to that
+	// file instead. nil keeps the source's permissions.
+	Mode   *fs.FileMode
+	ForAll bool // make the top directory of a new or empty volume writable by every user
 	// Borrowed means that the volume belongs to another app. Volume.Update then only fills it the first time, and leaves
 	// later updates to that app.
 	Borrowed bool
 }
 
-// Update applies to the volume the changes between the version of its source that it last got and the current one. It leaves
-// alone each file that the app has changed or removed meanwhile, and returns those paths. It removes only files that came
-// from a source. A file keeps its owner, and a new one gets the owner of its directory. After a crash, the next call
-// finishes or reverts the work.
+// Update brings the volume up to date with its source, the local files that the app declares for it. It applies only what
+// has changed in the source since the last update. It skips files that the app has changed or removed meanwhile, and returns
+// their paths. It never removes a file that did not come from the source. A file keeps its owner, and a new one gets the
+// owner of its directory. After a crash, the next call finishes or reverts the work.
 func (v Volume) Update(ctx context.Context) (kept []string, err error) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(v.Own), 0o711), os.MkdirAll(v.Own, 0o700)); err != nil {
 		return nil, err
@@ -105,8 +107,8 @@ func (v Volume) Update(ctx context.Context) (kept []string, err error) {
 	return v.applyDifference(ctx, own, t, rec, list[1:])
 }
 
-// initWithoutSource gives a volume without a source its owner and mode. It also writes a record, which keeps the volume
-// from being filled with the files of an image.
+// initWithoutSource sets the owner and mode of a volume that is to start empty. It also marks the volume as initialized, so
+// that the container runtime does not copy the image's files into it.
 func (v Volume) initWithoutSource(own *os.Root, rec volumeRecord) error {
 	root, err := v.open(own, &rec, 0o755)
 	if err != nil {
@@ -119,8 +121,8 @@ func (v Volume) initWithoutSource(own *os.Root, rec volumeRecord) error {
 	return v.writeRecord(own, volumeRecord{Digest: noSource})
 }
 
-// applyDifference updates the volume's files from the source version in the record to the new list of files, and saves the
-// new record.
+// applyDifference compares the new list of source files with the previously recorded one, and applies the changes to the
+// volume. It then records the new list.
 func (v Volume) applyDifference(ctx context.Context, own *os.Root, t *tree, rec volumeRecord, next List) (kept []string, err error) {
 	todo, untouched := rec.difference(next)
 	if todo, next, kept, err = v.excludeFilesToPreserve(t, &rec, todo, next, untouched); err != nil {
@@ -158,9 +160,9 @@ func (v Volume) applyDifference(ctx context.Context, own *os.Root, t *tree, rec 
 	return kept, v.writeRecord(own, volumeRecord{Digest: v.Digest, Files: next, Origins: rec.Origins})
 }
 
-// excludeFilesToPreserve records the origins of the files in todo, and filters out those that must stay as they are. It returns the
-// remaining work, the file list to record, and the paths to report as kept. The list to record also has the unchanged files
-// that stay although the source has dropped them, so that a later source can replace them.
+// excludeFilesToPreserve drops the planned changes that would delete a protected file, such as one that the app has written.
+// It also notes in the record how each file came into the volume. A file that is spared stays in the list of tracked files,
+// so that a later version of the source can still replace it.
 func (v Volume) excludeFilesToPreserve(t *tree, rec *volumeRecord, todo, next List, untouched map[string]List) (rest, listed List, kept []string, _ error) {
 	if rec.Origins == nil {
 		rec.Origins = map[string]origin{}
@@ -198,8 +200,8 @@ func (t *tree) matchesAny(info fs.FileInfo, states List) bool {
 	return slices.ContainsFunc(states, func(e Entry) bool { return t.matches(info, e) })
 }
 
-// open opens the volume's directory, and makes it if it is missing; rec is then reset. An empty volume without a record
-// gets its owner and mode.
+// open opens the volume's directory. A missing directory is created, and the record of the files written there earlier is
+// then cleared. An empty volume that was never initialized gets its declared owner and mode.
 func (v Volume) open(own *os.Root, rec *volumeRecord, mode fs.FileMode) (*os.Root, error) {
 	t := &tree{root: own}
 	owner, _ := t.parentOwner(".")
@@ -247,8 +249,9 @@ func withOwnerWrite(e Entry) fs.FileMode {
 	return 0
 }
 
-// difference returns the entries that must be written or removed to get from the recorded files to the new list. For each of
-// their paths it also returns the states that the file can be in if the app has not changed it.
+// difference returns the files that must be written or removed to get from the recorded list to the new one. For each path
+// it also returns what ganglion itself may have left there, which can be several versions after an interrupted update. A
+// file that matches none of them was changed by the app.
 func (r volumeRecord) difference(next List) (todo List, untouched map[string]List) {
 	was, is := r.Files.ByPath(), next.ByPath()
 	untouched = map[string]List{}
@@ -275,8 +278,8 @@ func (r volumeRecord) difference(next List) (todo List, untouched map[string]Lis
 	return todo, untouched
 }
 
-// readRecord reads the record of which files came from the volume's source. It returns an empty record if there is none, or
-// if the copy has damaged it. All files that differ from the source then count as changed by the app.
+// readRecord reads the list of files that ganglion has written into the volume. The app can modify that list, so it is
+// validated. If it is missing or invalid, the result is empty, and existing files are treated as the app's own.
 func (v Volume) readRecord(own *os.Root) (r volumeRecord) {
 	data, err := readRegular(own, v.Dir+workload.SourceRecord, 4*maxList)
 	invalid := func(e Entry) bool { return e.Path == "." || !validPath(e.Path) }

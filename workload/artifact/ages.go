@@ -22,7 +22,7 @@ func (s *Store) LoadAges() Ages {
 	return f.Unused
 }
 
-// SaveAges replaces the saved ages. It writes only if they differ.
+// SaveAges stores for how long each package has been unused. It skips the write if nothing has changed.
 func (s *Store) SaveAges(ages Ages) error {
 	if maps.Equal(ages, s.LoadAges()) {
 		return nil

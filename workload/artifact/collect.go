@@ -131,7 +131,7 @@ func (s *Store) removeUnpackedDirs(d Digest, names []string) error {
 // blocks of removed files as free.
 func (s *Store) Lacks(need int64, flush bool) int64 {
 	if flush {
-		_ = syncAll(s.disk.dir) // if this fails, the free space is merely out of date
+		_ = syncAll(s.disk.dir) // best effort: without the sync, recently freed space may not be counted yet
 	}
 	var short *SpaceError
 	if errors.As(s.disk.checkFits(need), &short) {
@@ -195,7 +195,9 @@ func findProcessUsing(dir string) int {
 // processMountsImage reports whether a process has mounted the unpacked image in dir. proc is the process's directory, /proc/PID.
 func processMountsImage(proc, dir string) bool {
 	mounts, _ := os.ReadFile(filepath.Join(proc, "mountinfo"))
-	if strings.ContainsAny(dir, " \t\n\\,:=") { // mountinfo escapes these, so match only the base name, even if in another store
+	// mountinfo escapes these characters, so the full path would not match. Match only the last path element. At worst, an
+	// unused image then looks as if it were in use.
+	if strings.ContainsAny(dir, " \t\n\\,:=") {
 		dir = filepath.Base(dir)
 	}
 	return strings.Contains(string(mounts), dir+"/")

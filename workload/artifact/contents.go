@@ -17,8 +17,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxListed is the size of the largest package whose files the function Files lists. It is limited because a user waits for
-// the result.
+// maxListed is the size above which a package's contents are not listed. Listing reads the whole archive while a user waits.
 const maxListed = 256 << 20
 
 // Files returns a fingerprint for each file and link of an archive, by name. Two fingerprints are equal if hosts unpack
@@ -43,10 +42,10 @@ func Files(ctx context.Context, f *os.File) (map[string]string, error) {
 	return t.sums, nil
 }
 
-// Files returns a fingerprint for each file and link of the package; see the function Files.
+// Files returns a fingerprint for each file and link of the package, by path.
 func (l *Local) Files(ctx context.Context) (map[string]string, error) { return Files(ctx, l.file) }
 
-// maxTexts is the total number of bytes that Texts may return.
+// maxTexts limits the total size, in bytes, of the text files that are read from one package.
 const maxTexts = 8 << 20
 
 // Texts returns the content of the named files of a tar. It leaves out files that are not UTF-8 or contain a NUL byte,
@@ -80,7 +79,8 @@ func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, 
 	}
 }
 
-// Texts returns the content of the named text files of the package; see the function Texts.
+// Texts returns the content of the named files of the package. It leaves out binary files, and files that would exceed
+// maxTexts.
 func (l *Local) Texts(ctx context.Context, names []string) (map[string]string, error) {
 	return Texts(ctx, l.file, names)
 }
@@ -125,8 +125,8 @@ func (l *Local) notFoundError(name string) error {
 	return fmt.Errorf("package %s has no %q; at its top it has %q", l.Name, name, top)
 }
 
-// find looks up a path in the package as a host does, in either normal form of Unicode. It stops at a symbolic link, and
-// leaves resolving its target to the host.
+// find looks up a path in the package. Each name matches in both composed (NFC) and decomposed (NFD) Unicode, as it will on
+// the host that runs the package. If the path leads through a symbolic link, find returns the link without following it.
 func (t *tree) find(name string) (string, entryKind) {
 	if name = path.Clean(name); name == "." || name == "/" {
 		return name, kindDir

@@ -278,7 +278,8 @@ func (m *matchFinder) add(buf []byte, at int) {
 	}
 }
 
-// longestMatch returns the longest match for the bytes at the position at. Among equally long ones it returns the nearest.
+// longestMatch finds the longest earlier occurrence of the bytes that begin at buf[pos]. Among equally long ones it returns
+// the nearest.
 func (m *matchFinder) longestMatch(buf []byte, at int) (length, distance int) {
 	if at+4 > len(buf) {
 		return 0, 0

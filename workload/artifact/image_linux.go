@@ -192,9 +192,9 @@ func (w *rootFSWriter) reserve(ctx context.Context, n int64) error {
 	return w.disk.checkSpace(ctx, n)
 }
 
-// mustNotBeHardLinked reports whether a file must be copied rather than hard-linked, because programs reject it if it has several
-// links. Cron and mail servers do so for their files in /etc and /var/spool, and gzip, xz and bzip2 for a file that they are
-// to replace. Compressed files in /usr/share are exempt: there are many, and nothing unpacks them in place.
+// mustNotBeHardLinked reports whether a file must be copied, because some program would refuse it if it had several hard
+// links. Cron and mail servers refuse such files in /etc and /var/spool. gzip, xz and bzip2 refuse to decompress them in
+// place. Compressed files in /usr/share are still linked: there are many, and nothing decompresses them in place.
 func mustNotBeHardLinked(name string) bool {
 	packed := slices.Contains([]string{".gz", ".tgz", ".xz", ".bz2"}, filepath.Ext(name)) && !strings.HasPrefix(name, "usr/share/")
 	return packed || strings.HasPrefix(name, "etc/") || strings.HasPrefix(name, "var/spool/")

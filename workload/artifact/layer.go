@@ -22,8 +22,8 @@ import (
 // Suffixes for the unpacked directories of images and layers, appended to the package's digest. They cannot clash with the
 // directory of a single-file package. Only root may enter the directories, because images hold setuid programs.
 const (
-	suffixList  = ".@list"  // a layer that was only listed; the directory contains just fileListing
-	suffixLayer = ".@layer" // an unpacked layer: fileListing, and each non-empty file named by its index in it
+	suffixList  = ".@list"  // holds only the list of a layer's files, without their content
+	suffixLayer = ".@layer" // holds a layer's file list, and the files' content under numeric names (0, 1, …)
 	suffixImage = ".@image" // an unpacked image with its root file system; see image.Unpacked
 
 	fileListing = "listing" // file with a layer's entries in CBOR, followed by the SHA-256 of those bytes
@@ -56,7 +56,8 @@ func (s *Images) Read(d Digest) (image.Image, error) {
 	return im, nil
 }
 
-// ListedLayer reports whether a layer was listed or unpacked, so that List does not need its package.
+// ListedLayer reports whether the list of a layer's files is cached on disk. If so, the image's file tree can be built
+// without the layer's archive.
 func (s *Images) ListedLayer(d Digest) bool {
 	_, unpacked := s.treeDir(d, suffixLayer)
 	_, listed := s.treeDir(d, suffixList)

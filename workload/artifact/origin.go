@@ -147,8 +147,7 @@ func rangeStartsAt(resp *http.Response, have int64) bool {
 	return strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", have))
 }
 
-// appendResponse writes the response's body to the file, after the bytes that are already downloaded. The argument have is
-// their number.
+// appendResponse continues a download by writing the response's body to the file at the given offset.
 func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, have int64, resp *http.Response, w *watchdog, r Request) error {
 	s := f.cfg.Store
 	if have+max(resp.ContentLength, 0) > s.cfg.Limits.Package {

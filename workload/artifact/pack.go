@@ -34,8 +34,9 @@ func Prepare(ctx context.Context, path string) (*Local, error) {
 	return PrepareFor(ctx, path, isZipProgram(path))
 }
 
-// PrepareFor is like Prepare, but the caller decides how a zip is treated. If whole is set, hosts get the zip as a single
-// file instead of its content. The exception is a zip that contains a file with the zip's own name.
+// PrepareFor is like Prepare, but lets the caller decide whether hosts unpack a zip. If keepZipIntact is set, they get the
+// zip as a single file, as a jar needs. A zip that wraps a file of the same name, such as app.jar inside app.jar, is
+// unpacked anyway.
 func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -76,7 +77,9 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 func PrepareTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*Local, error) {
 	l := &Local{Name: name, write: write}
 	err := l.pack(ctx, newGzipWriter)
-	if l.write = nil; err == nil { // clear l.write so that Local.Earlier returns nil: no old release packed such tars
+	// Drop the tar writer. It is only kept for repacking in the first release's format, and this kind of package did not
+	// exist then.
+	if l.write = nil; err == nil {
 		err = l.computeDigest(ctx)
 	}
 	if err == nil {
@@ -138,9 +141,9 @@ func (l *Local) loadFile(ctx context.Context, path string, whole bool) error {
 	return l.pack(ctx, newGzipWriter)
 }
 
-// Earlier packs the same content in the format of ganglion's first release (zstd), so that an app whose directory has not
-// changed since keeps its digest and version. It returns nil for an archive. The digest stays the same only while the zstd
-// library writes the same bytes, which a test checks.
+// Earlier returns the same content packed in the legacy format (zstd) of ganglion's first release. An unchanged app that was
+// deployed with that release can then keep its digest and version. It returns nil if the package is a user's own archive.
+// The digest matches only while the zstd library writes the same bytes, which a test checks.
 func (l *Local) Earlier(ctx context.Context) (*Local, error) {
 	if l.write == nil {
 		return nil, nil

@@ -127,8 +127,8 @@ func (s *scanner) scanTrees() error {
 	return nil
 }
 
-// treeMeta reads the metadata of an unpacked package. If the metadata is damaged but a process runs from the directory,
-// treeMeta rebuilds it, because the process shows that the directory was complete in this boot.
+// treeMeta reads the metadata of an unpacked package. It rebuilds damaged metadata if a process is running from the
+// directory. Such a process proves that unpacking finished, and that no reboot has lost unflushed files since.
 func (s *scanner) treeMeta(name string) (m treeMeta, err error) {
 	dir := s.disk.path(dirTrees, name)
 	if _, err := os.Lstat(dir); err != nil {

@@ -35,15 +35,15 @@ const (
 	kindLink
 )
 
-// tree is a package being unpacked. It remembers every name that it has made and writes to no other, so that no archive
-// can direct a write elsewhere; the os.Root beneath is a second safeguard. Without a root it only checks the archive and
-// writes nothing.
+// tree is a package being unpacked. It writes only into directories that it has created itself, so that a malicious archive
+// cannot redirect a write. The os.Root is a second safeguard. If root is nil, the archive is only validated and nothing is
+// written.
 type tree struct {
 	root   *os.Root             // nil if the archive is only checked
 	out    *spaceCheckingWriter // writes file content and checks the free space; nil if root is nil
 	lim    Limits
 	packed int64 // size of the packed package, in bytes
-	plain  bool  // the package's own file was stored unextracted in the tree
+	plain  bool  // the package was written out as a single file, as for a bare binary or a jar
 
 	names map[string]entryKind
 	dirs  []string
@@ -51,7 +51,7 @@ type tree struct {
 	bytes int64
 
 	notExecutable map[string]string // why the kernel could not execute a file, by path; filled only if root is nil
-	sums          map[string]string // fingerprint of each file, by path; nil unless the function Files is listing them
+	sums          map[string]string // fingerprint of each file, by path; nil if the caller needs no fingerprints
 }
 
 func newTree(root *os.Root, lim Limits, packed int64) *tree {
@@ -152,8 +152,8 @@ func (t *tree) addFile(name string, exec bool, r io.Reader) error {
 // maxBytes returns the limit on the total size of the unpacked files.
 func (t *tree) maxBytes() int64 { return min(t.lim.Bytes, t.packed*t.lim.Ratio+ratioExemptBytes) }
 
-// isMachO reports whether a file begins like a macOS executable, or like a universal binary of fewer than 16
-// architectures. Java classes have the same magic number as a universal binary, followed by a greater number.
+// isMachO reports whether a file begins like a macOS executable. Universal binaries share their magic number with Java class
+// files. The next field tells them apart: a count of architectures is below 16, and a Java version number is not.
 func isMachO(head []byte) bool {
 	return len(head) >= 8 && (string(head[:4]) == "\xcf\xfa\xed\xfe" || string(head[:7]) == "\xca\xfe\xba\xbe\x00\x00\x00" && head[7] < 16)
 }

@@ -109,8 +109,8 @@ func finishDigest(r io.Reader, sum hash.Hash) (Digest, error) {
 	return digestOf(sum.Sum(nil)), nil
 }
 
-// untarCompressed decompresses and unpacks a tar. Decoders read ahead of the tar, but always through r, so the digest
-// covers those bytes.
+// untarCompressed decompresses and unpacks a tar. It may read past the end of the archive. That does not spoil the package's
+// checksum, because r hashes every byte that is read.
 func untarCompressed(ctx context.Context, t *tree, r io.Reader) error {
 	plain, done, err := Decompress(bufio.NewReaderSize(r, 256<<10))
 	if err != nil {
@@ -204,8 +204,8 @@ func asDamagedArchive(err error) error {
 	return refused("the archive is damaged: %v", err)
 }
 
-// Check reads a package as Store.Unpack does but writes nothing, so that a package that every host would refuse already
-// fails when it is pushed. The argument plain is the file name for a package that is not an archive.
+// Check validates a package by unpacking it without writing anything. A bad package then fails when it is pushed, instead of
+// later on every host. singleFileName is used only if the package is a single file and not an archive.
 func Check(ctx context.Context, f *os.File, plain string, lim Limits) error {
 	_, err := dryRunUnpack(ctx, f, plain, lim)
 	return err
@@ -243,8 +243,8 @@ func digestOfTree(name string) (Digest, error) {
 	return ParseDigest(digestPrefix + hexed)
 }
 
-// Tree returns the directory that a package is unpacked to, and whether it has been unpacked. The argument plain is the file
-// name for a package that is not an archive.
+// Tree returns the directory that a package is unpacked to, and whether it has been unpacked. singleFileName is used only if
+// the package is a single file and not an archive.
 func (s *Store) Tree(d Digest, plain string) (dir string, ok bool) {
 	for _, name := range unpackedDirNames(d, plain) {
 		if dir, ok = s.findTree(d, name); ok {

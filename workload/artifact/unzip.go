@@ -94,7 +94,7 @@ func hasUnixModes(e *zip.File) bool {
 // peek returns the first bytes of r, and a reader of all of r.
 func peek(r io.Reader) ([]byte, io.Reader) {
 	buf := bufio.NewReaderSize(&stickyErrorReader{r: r}, textfile.ScriptHead)
-	head, _ := buf.Peek(textfile.ScriptHead) // an error is not lost: stickyErrorReader returns it again on the next Read
+	head, _ := buf.Peek(textfile.ScriptHead) // safe to ignore the error: the caller gets it when it reads from buf
 	return head, buf
 }
 
@@ -126,13 +126,14 @@ func zipHasEntry(file, name string) bool {
 	return slices.ContainsFunc(z.File, func(e *zip.File) bool { return path.Clean(e.Name) == name })
 }
 
-// keepExecutableZip also stores a downloaded jar or similar zip as a file, next to its unpacked content. A host cannot
-// know which of the two the command needs.
+// keepExecutableZip writes an intact copy of a jar or similar zip next to the files extracted from it. The app's command
+// might run either the jar itself or an extracted file, and the host cannot tell.
 func keepExecutableZip(ctx context.Context, t *tree, f packageFile, name string) error {
 	if !isZipProgram(name) || t.names[name] != kindNone {
 		return nil
 	}
-	t.plain = true // the content now depends on the file name, so the directory's name must include it
+	// The same zip may be stored under different file names. This flag gives each name its own unpacked directory.
+	t.plain = true
 	return t.addFile(name, true, contextReader{ctx, io.NewSectionReader(f, 0, t.packed)})
 }
 

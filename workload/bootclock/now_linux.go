@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now returns the time since boot on CLOCK_BOOTTIME, which includes the time that the host was suspended and cannot be
-// set. It may be called from any goroutine.
+// Now returns the time since boot, from CLOCK_BOOTTIME. That clock keeps running while the host is suspended, and nobody can
+// set it. Now may be called from any goroutine.
 func Now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

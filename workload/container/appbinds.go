@@ -38,9 +38,9 @@ func isInRunSecrets(path string) bool {
 	return strings.HasPrefix(strings.TrimPrefix(path, "/var")+"/", runSecrets+"/")
 }
 
-// addRunSecrets makes the copy's secrets appear in /run/secrets, normally as a read-only mount. If the app has a bind mount
-// of its own in there, the directory must be able to hold that mount point, so the secrets appear as symlinks to their files
-// in dir instead.
+// addRunSecrets makes the copy's secrets appear in /run/secrets. Normally that is a read-only mount. But a read-only mount
+// has no room for the mount point of an app's own bind mount below /run/secrets. In that case each secret gets a symlink
+// there instead.
 func (p *Plan) addRunSecrets(spec workload.Spec, open, dir string) {
 	switch i := slices.IndexFunc(spec.Binds, func(b workload.Bind) bool { return isInRunSecrets(b.Path) }); {
 	case slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return isInRunSecrets(v.Path) }):
@@ -53,8 +53,8 @@ func (p *Plan) addRunSecrets(spec workload.Spec, open, dir string) {
 	}
 }
 
-// linkSecrets makes the symlinks to the copy's secrets in /run/secrets. It runs inside the copy's root, before the binds
-// are attached, which may cover links of the same name.
+// linkSecrets makes the symlinks to the copy's secrets in /run/secrets. It runs inside the copy's root. The app's bind
+// mounts are attached afterwards, so a bind mount wins over a secret of the same name.
 func (p *Plan) linkSecrets() error {
 	for _, file := range p.SecretLinks {
 		if err := os.MkdirAll(runSecrets, 0o755); err != nil {
@@ -67,9 +67,9 @@ func (p *Plan) linkSecrets() error {
 	return nil
 }
 
-// cloneAppBinds clones the app's bind mounts into m. Any mount in the list others that lies inside one of them is moved to m
-// too. The caller can then attach all of m last, so that the files written while setting up the container do not end up in a
-// bind-mounted directory.
+// cloneAppBinds prepares the app's bind mounts, and adds them to m. The caller attaches m last, so that files written during
+// the container's setup do not end up in a host directory. A mount nested inside a bind mount must come after it, so such
+// mounts are moved from earlierMounts to m.
 func (m *detachedMounts) cloneAppBinds(p *Plan, others *detachedMounts) error {
 	for _, b := range p.AppBinds {
 		bind, err := program.TakeBind(b, !p.Rights.Privileged)
@@ -128,9 +128,9 @@ func (h *Host) fillEmptyBindsFromImage(p *Plan) error {
 	return nil
 }
 
-// fillBindFromImage gives an empty bind directory the content, owner and mode of the image's directory at the same path. If there
-// is nothing to copy, it sets the owner only if no copy has claimed the directory yet, so that copies with different
-// users do not take it from each other.
+// fillBindFromImage initializes an empty bind-mounted directory with the image's content, owner and mode at the same path.
+// If there is nothing to copy, it only assigns an owner, and only the first time. Otherwise, apps that share the directory
+// under different users would keep changing its owner.
 //
 // Other copies may already have mounted the directory. The files are therefore first copied to a staging directory in
 // b.Source, which those copies cannot reach, and then moved in. The next start completes a move that was interrupted.
@@ -183,9 +183,9 @@ func (p *Plan) fillBindFromImage(b workload.Bind) error {
 	})
 }
 
-// withStagingDir creates a staging directory, runs the callback, and removes the directory. The callback gets two paths in
-// it: one for a tree that is still being copied, and one for the complete tree. The paths go through /proc/self/fd, because
-// a copy without an image may own the parent directory, and could replace the staging directory.
+// withStagingDir creates a staging directory, runs the callback, and removes the directory. The callback builds its files at
+// the first path, and renames that to the second when they are complete. Both paths go through /proc/self/fd, because an app
+// may own the parent directory and could swap the staging directory.
 func withStagingDir(stage string, do func(half, whole string) error) error {
 	if err := os.Mkdir(stage, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -205,8 +205,8 @@ func withStagingDir(stage string, do func(half, whole string) error) error {
 	return errors.Join(os.RemoveAll(at+"/whole"), os.Remove(stage))
 }
 
-// hasOnlyDirectories reports whether dir contains no files, only a few directories. Such a directory counts as empty,
-// because those are just subdirectories and mount points that were made for other copies.
+// hasOnlyDirectories reports whether the tree at dir consists of at most 64 directories and nothing else. A shared volume in
+// that state has no data yet: the directories are just mount points and subpaths, created for the apps that use it.
 func hasOnlyDirectories(dir string) bool {
 	const most = 64
 	seen := 0

@@ -34,7 +34,8 @@ func (m *detachedMounts) close() {
 	}
 }
 
-// clone adds a detached clone of the host's mount at source to m.
+// clone prepares a bind mount of a host path, to be attached in the container later. It clones the mount with open_tree(2)
+// and appends it to the list.
 func (m *detachedMounts) clone(dir int, source string, how uint, d detachedMount) (err error) {
 	if d.fd, err = unix.OpenTree(dir, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|how); err != nil {
 		return &fs.PathError{Op: "bind", Path: d.path, Err: err}

@@ -17,16 +17,16 @@ import (
 
 const cgroupDir = "/sys/fs/cgroup"
 
-// hasOnlyCgroupV2 reports whether the host has only cgroup v2. Each start then mounts the cgroup file system itself, because
-// drivers recreate a cgroup after a kill.
+// hasOnlyCgroupV2 reports whether the host uses only cgroup v2. On such a host, /sys/fs/cgroup is mounted anew at each start
+// of a container. Drivers recreate the cgroup after a kill, so an older mount would show a deleted cgroup.
 func hasOnlyCgroupV2() bool {
 	var top unix.Statfs_t
 	return unix.Statfs(cgroupDir, &top) == nil && top.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
-// cloneCgroupsV1 clones the mounts of the copy's v1 cgroups, in the hierarchies from which language runtimes read their
-// limits. procs lists the cgroup.procs files of the copy's cgroups (see Process.Groups); in other hierarchies the caller's
-// cgroup is used. A fresh mount instead of a clone would cost milliseconds, because the kernel then visits every v2 cgroup.
+// cloneCgroupsV1 prepares bind mounts of the copy's v1 cgroups, from which language runtimes read their CPU and memory
+// limits. The cgroups are given as their cgroup.procs files. For a controller without one, the calling process's cgroup is
+// used. Bind mounts are used for speed: mounting a new cgroup file system takes milliseconds.
 func (m *detachedMounts) cloneCgroupsV1(p *Plan, procs []string) error {
 	if !p.OwnCgroup || hasOnlyCgroupV2() {
 		return nil
@@ -52,9 +52,9 @@ func (m *detachedMounts) cloneCgroupsV1(p *Plan, procs []string) error {
 	return nil
 }
 
-// attachCgroups mounts a tmpfs on /sys/fs/cgroup and attaches the cloned v1 cgroups in it, with a symlink for each
-// controller that shares a hierarchy. With cgroup v2, the tmpfs covers the mount that came with the host's /sys, because the
-// kernel would refuse to mount cgroup2 directly on top of itself.
+// attachCgroups sets up /sys/fs/cgroup in the container, beginning with a tmpfs. With cgroup v1, it attaches the copy's
+// cgroups there, and adds symlinks such as cpu -> cpu,cpuacct. With v2, the tmpfs stays empty, and the copy's cgroup is
+// mounted on it later. The kernel would refuse that mount directly on top of the host's cgroup2 mount.
 func (m *detachedMounts) attachCgroups(p *Plan) error {
 	if covers := p.OwnCgroup && hasOnlyCgroupV2(); len(*m) == 0 && !covers {
 		return nil

@@ -27,7 +27,8 @@ import (
 const Dir = "scratch"
 
 // Host manages the scratch directories of a driver's containers. A scratch directory holds the files that a copy writes
-// outside of its volumes. It is used until the host reboots, or until the copy gets a new generation other than by a reload.
+// outside of its volumes. It survives crashes and reloads. The copy gets a new one after an update, a requested restart, or
+// a reboot of the host.
 type Host struct {
 	dir, boot     string
 	etc           string        // the host's /etc
@@ -93,8 +94,8 @@ func removeEntriesExcept(dir string, keep ...string) error {
 	return err
 }
 
-// RemoveEarlier removes the scratch directories of a copy's earlier generations. That can take
-// seconds, so drivers call it after the first start, also if that has failed.
+// RemoveEarlier removes the scratch directories of a copy's earlier generations. That can take seconds, so drivers first try
+// to start the copy. They call it whether or not that start succeeds.
 func (p *Plan) RemoveEarlier() {
 	_ = removeEntriesExcept(filepath.Dir(p.Scratch), p.Scratch) // best effort: Host.Remove later reports any files that cannot be removed
 }
@@ -162,7 +163,9 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 	if former == p.User.UID {
 		return nil
 	}
-	if !known { // a restore may omit the state directory; then go only by each volume's own owner
+	// The state directory may be missing after a restore, so the former user is unknown. Only files that belong to each
+	// volume's current owner are then changed.
+	if !known {
 		former = p.User.UID
 	}
 
@@ -170,14 +173,18 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 		if b.Kind != bindVolume {
 			continue
 		}
-		if top, ok := program.OwnerIn(own, b.Source); ok { // also take over the files of the volume's owner, whom an entrypoint may have run as
+		// Change the files of both the former user and the volume's owner. The two differ if the image's entrypoint switched
+		// to another user.
+		if top, ok := program.OwnerIn(own, b.Source); ok {
 			if err := program.HandOver(own, b.Source, p.User.UID, p.User.GID, former, top); err != nil {
 				return err
 			}
 		}
 	}
 
-	for _, b := range p.AppBinds { // also the app's shared volumes and single files, but not files of other apps' users
+	// Do the same for the app's shared volumes and single-file volumes. Other apps may have files there too, so change only
+	// those of this app's former user.
+	for _, b := range p.AppBinds {
 		if b.Source != p.Own || b.ReadOnly {
 			continue
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// systemDirs are the host's directories that a program of the host sees when it runs as a container (see WriteHostImage).
-// /run, /tmp and /var are not among them, because they have the sockets and the data of running programs.
+// systemDirs are the host directories that are mounted into a sandbox for running a program installed on the host; see
+// WriteHostImage. /run, /tmp and /var are left out, because they hold the sockets and data of running programs.
 var systemDirs = []string{"/bin", "/etc", "/lib", "/lib32", "/lib64", "/opt", "/sbin", "/usr"}
 
 // InHostImage reports whether an absolute path of the host is visible in a container that runs the image made by
@@ -38,9 +38,9 @@ func SocketInHostImage() string {
 	return ""
 }
 
-// WriteHostImage writes to dir an almost empty unpacked image, in which a program of the host can run as a container. The
-// returned bind mounts add the host's programs and settings, read-only. The callback returns the directories to hide in each
-// of them.
+// WriteHostImage prepares a container sandbox for a program that is installed on the host. It writes an almost empty image
+// to dir. It returns read-only bind mounts of the host's system directories, such as /usr and /etc. The callback gets each
+// system directory, and returns the subdirectories to hide.
 func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (binds []workload.Bind, err error) {
 	root := filepath.Join(dir, image.RootDir)
 	err = errors.Join(os.MkdirAll(root, 0o755), os.Chmod(root, 0o755))

@@ -13,15 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The agent and a copy both write to the copy's hosts file, and neither locks it. So the agent ends its own lines with
-// lineMark, and changes no other byte: it overwrites a line with one of the same length, or appends. A line that the
-// copy appends is never lost, and a reader never misses a line that stays.
+// Both the agent and the container may write to the container's hosts file, without locking. To make that safe, the agent
+// tags its lines with lineMark and touches no others. It either appends a line, or overwrites one in place with the same
+// length. So the container's additions are never lost, and concurrent readers always see the unchanged entries.
 const (
 	lineMark = " # ganglion\n"
-	lineUnit = 48 // the agent's lines are padded to a multiple of this, so most can overwrite each other
+	lineUnit = 48 // lines are padded to a multiple of this, so that a new entry usually fits an old line
 
-	// maxForeignBytes is the most text, beyond the agent's own lines, that a copy's hosts file may hold for the agent to
-	// read it.
+	// maxForeignBytes limits how much a container may add to its hosts file. The agent refuses to read a file that has grown
+	// by more.
 	maxForeignBytes = 16 << 20
 )
 
@@ -39,8 +39,9 @@ func formatManagedHostsLine(entry string, size int) string {
 	return entry + strings.Repeat(" ", size-len(entry)-len(lineMark)) + lineMark
 }
 
-// planHostsFileEdits returns the edits, and the text to append, that make the agent's own lines of a hosts file equal to entries.
-// Entries that share a name keep their order, because a resolver may take the first.
+// planHostsFileEdits works out how to update the agent's lines in a hosts file so that they hold exactly the given entries.
+// It returns the in-place edits and the text to append. Entries that share a name keep their order, because a resolver may
+// take the first.
 func planHostsFileEdits(file []byte, entries []string) (edits []lineEdit, tail string) {
 	lines := findManagedHostsLines(file, entries)
 	var added strings.Builder
@@ -110,8 +111,8 @@ func findManagedHostsLines(file []byte, entries []string) managedHostsLines {
 	return m
 }
 
-// takeReusableLine reserves a reusable line of the given size that begins at floor or later, and returns its offset. It tries
-// only the first and the last such line.
+// takeReusableLine finds a blank or obsolete line that a new entry can overwrite, and returns its offset. The line must have
+// the given size and must not begin before minOffset. Only the first and the last line of that size are tried.
 func (m managedHostsLines) takeReusableLine(size, floor int) (at int, ok bool) {
 	switch free := m.free[size]; {
 	case len(free) > 0 && free[0] >= floor:
@@ -125,7 +126,8 @@ func (m managedHostsLines) takeReusableLine(size, floor int) (at int, ok bool) {
 	return at, true
 }
 
-// updateManagedHostsLines updates the agent's lines in an existing hosts file to entries. It writes nothing if they are already correct.
+// updateManagedHostsLines rewrites the agent's lines in an existing hosts file so that they hold exactly the given entries.
+// It writes nothing if they already do.
 //
 // The file is a mount point in the copy, so the copy cannot replace it. The copy can take a file lease (F_SETLEASE) on it,
 // so the file is opened with O_NONBLOCK to keep the agent from blocking.

@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 )
 
-// Init is the init process (PID 1) of one start of a container, whose program then runs as PID 2. It is a child of the
-// process that has started the copy, and exits by itself after the copy's last process.
+// Init is the init process (PID 1) of a running container. The app's program runs beside it as PID 2. Each restart creates a
+// new init. It is a child of the process that started the container, and exits by itself after the container's last process.
 type Init struct {
 	pidfd int
 	once  sync.Once
@@ -58,8 +58,9 @@ func (i *Init) reap() {
 	unix.Close(i.pidfd)
 }
 
-// Release leaves the init running, for the next agent. That agent may start in this same process, so the init is still
-// reaped when it exits. Release may be called on nil, and after End.
+// Release gives up control of the init process without killing it, so that the container outlives the agent. A background
+// goroutine still reaps the init, because a program that embeds the agent may keep running. Release may be called on nil,
+// and after End.
 func (i *Init) Release() {
 	if i != nil {
 		i.once.Do(func() { go i.reap() })
@@ -94,7 +95,9 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 
 	init := &Init{pidfd: target}
 	if pid, pidfd, err = n.plan.startInNamespacesOf(target, n.processScript, proc); err != nil {
-		if proc.Sibling == nil { // not under a launcher: the failed process must outlive it, and End would kill that
+		// Kill the init, unless this code runs in a systemd unit's launcher. There the failed program must stay alive until
+		// the launcher has reported the error, and killing the init would kill it too.
+		if proc.Sibling == nil {
 			init.End()
 		}
 		return 0, -1, err

@@ -38,10 +38,10 @@ const defaultShmSize = 64 << 20
 
 // isolationOf decides which namespaces and restrictions a copy gets. A copy with its own network gets the defaults of Docker.
 //
-// Two rules apply to a copy on the host's network. If it does not run as root, it gets an init: it needs a PID namespace, to
-// hide other containers with the same uid, but as PID 1 its program would lose the default actions of signals. If it has a
-// CPU or memory limit, it gets a cgroup namespace. That is skipped for a copy that is privileged or shares the host's PIDs,
-// which may be meant to monitor the host.
+// A copy on the host's network gets less isolation, with two additions. First, a non-root copy gets an init process. It
+// needs a PID namespace to hide other containers with the same uid, and as PID 1 its program would ignore unhandled signals.
+// Second, a copy with a CPU or memory limit gets a cgroup namespace. Copies that are privileged or share the host's PIDs get
+// no cgroup namespace, since they may be meant to monitor the host.
 func isolationOf(spec workload.Spec, user image.User, program string) (Isolation, error) {
 	c := spec.Container
 	docker := c.OwnNetwork()
@@ -82,8 +82,8 @@ func (i Isolation) namespaces() (flags int) {
 	return flags
 }
 
-// namespaceScript returns the system calls that make the namespaces of one start, set its sysctls, and mount /proc and
-// the like. The calls close standard input.
+// namespaceScript returns the system calls that run each time a container starts. They create its namespaces, mount /proc
+// and the like, and set its sysctls. Writing a sysctl reuses file descriptor 0, so stdin must be set up afterwards.
 func (p *Plan) namespaceScript() *spawn.Script {
 	s := &spawn.Script{}
 	s.Add("make the namespaces", unix.SYS_UNSHARE, p.namespaces())

@@ -21,8 +21,9 @@ import (
 // restarts a copy with the new binary and the old file.
 const launchFormat = 1
 
-// Launch holds the instructions for a launcher. That is the first process of a systemd unit, and starts a container or a
-// command in one. The launcher makes the new process a child of systemd and the unit's main process, and then exits.
+// Launch holds the instructions for the launcher, a short-lived helper that runs first in a systemd unit. The launcher
+// either starts a container, or starts a command inside a running container. It hands the new process over to systemd as the
+// unit's main process, and exits.
 type Launch struct {
 	Plan     *Plan    `json:"plan"`
 	Argv     []string `json:"argv"`
@@ -34,7 +35,8 @@ type Launch struct {
 	StartTime uint64 `json:"start_time,omitempty"`
 }
 
-// FaultSuffix is appended to the path of a Launch's file to get the file in which a failed launcher leaves its error.
+// FaultSuffix names the launcher's error file. If the launcher reads its instructions from PATH and fails, it writes the
+// error to PATH.fault.
 const FaultSuffix = ".fault"
 
 // launchError is the error of a failed launch, as the launcher saves it for the agent.

@@ -17,8 +17,8 @@ type dirListing map[string]dirListing
 // maxDepth limits the recursion into directories, and so the open descriptors.
 const maxDepth = 64
 
-// openSubdirOnSameMount opens the subdirectory name, or returns nil. It follows no symlink and enters no mount, so it never leads
-// into a volume.
+// openSubdirOnSameMount opens the named subdirectory, or returns nil. It follows no symlink and enters no mount, so it never
+// leads into a volume.
 func openSubdirOnSameMount(dir int, name string) *os.File {
 	how := &unix.OpenHow{Flags: unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV | unix.RESOLVE_NO_SYMLINKS}
 	fd, err := unix.Openat2(dir, name, how)
@@ -69,8 +69,8 @@ func removeUnlisted(dir *os.File, keep dirListing, depth int) {
 	}
 }
 
-// volatileDirs are the directories whose files must not outlast one start: /run, /dev and each tmpfs. Emptying them is
-// quicker than mounting them again, with all the mounts below them.
+// volatileDirs are the directories that must be cleared whenever a container restarts: /run, /dev and each tmpfs. Clearing
+// them is quicker than mounting them again, with all the mounts below them.
 type volatileDirs []volatileDir
 
 type volatileDir struct {

@@ -55,9 +55,10 @@ func (n *Namespace) Close() {
 	}
 }
 
-// build makes all mounts of the namespace. It must run on a thread that ends afterwards. It first clones the mounts that
-// it needs from the host, and then changes its root. From there on the kernel resolves every symlink inside the image.
-// It mounts no /proc, whose links lead outside.
+// build creates the container's mount namespace and all mounts in it. This permanently changes the calling thread's
+// namespaces and root, so the thread must be discarded afterwards. The host's mounts are cloned first, and attached only
+// after the root has changed. That way no symlink in the image can lead to the host. For the same reason, /proc is not
+// mounted yet.
 func (n *Namespace) build(procs []string) (err error) {
 	p := n.plan
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {

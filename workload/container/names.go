@@ -22,20 +22,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// nameFiles are the files of the host's /etc that a copy needs to resolve names as its host does. Programs on the host
-// replace them by a rename, which a bind mount of a single file would not follow. The agent therefore keeps duplicates in a
-// directory, which copies on the host's network mount and reach through symlinks.
+// nameFiles are the files in the host's /etc that a container on the host's network needs for name resolution. They cannot
+// be bind-mounted one by one, because such a mount goes stale when the host replaces the file. So the agent caches them in
+// one directory. Containers mount that directory, and their /etc has symlinks into it.
 var nameFiles = []string{"hostname", "hosts", "resolv.conf"}
 
 const (
-	namesDir    = ".etc"           // has duplicates of the host's resolv.conf etc.; lies beside the scratch directories
+	namesDir    = ".etc"           // caches the host's resolv.conf etc. for containers; lies beside the scratch directories
 	namesInside = "/etc/.ganglion" // the mount point of namesDir inside a container
 )
 
 // plainHosts stands in for a missing /etc/hosts.
 const plainHosts = "127.0.0.1 localhost\n::1 localhost\n"
 
-// duplicateHostResolverFiles updates the duplicates of the host's hostname, hosts and resolv.conf. The caller holds mu.
+// duplicateHostResolverFiles refreshes the cache of the host's hostname, hosts and resolv.conf files. The caller holds mu.
 func (h *Host) duplicateHostResolverFiles() error {
 	dir := filepath.Join(h.dir, namesDir)
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
@@ -48,15 +48,16 @@ func (h *Host) duplicateHostResolverFiles() error {
 		}
 		path := filepath.Join(dir, name)
 		err = replaceFile(path, text)
-		if _, old := os.Stat(path); err != nil && (old != nil || durable.Refusal(err) == "") { // on a full disk, go on with the old duplicate rather than prevent a start
+		// If the disk refuses the write, keep using the previously cached file, so that containers can still start.
+		if _, old := os.Stat(path); err != nil && (old != nil || durable.Refusal(err) == "") {
 			return fmt.Errorf("duplicate /etc/%s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// replaceFile atomically replaces the file at path by text, unless it already has that content. No copy may have write
-// access to the file.
+// replaceFile atomically sets the content of the file at path, unless it already has that content. It reads the old file
+// without any safeguards, so use it only for files that no container can write to.
 func replaceFile(path string, text []byte) error {
 	if before, err := os.ReadFile(path); err == nil && bytes.Equal(before, text) {
 		return nil
@@ -73,8 +74,8 @@ const (
 	maxNamesRetry   = time.Minute
 )
 
-// FollowNames keeps the containers' hosts files, and their duplicates of the host's name files such as resolv.conf, up
-// to date until ctx ends. It watches nothing until the host has a copy of an image.
+// FollowNames keeps the containers' hosts files up to date until ctx ends. It also passes changes of the host's resolv.conf
+// and hostname on to the containers that share them. It stays idle until this host runs its first container.
 func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 	select {
 	case <-h.hasContainers:
@@ -133,7 +134,7 @@ func (h *Host) watchResolverFiles(w *inotify.Watcher) (names []string) {
 		path := filepath.Join(h.etc, name)
 		for range maxLinks {
 			names = append(names, filepath.Base(path))
-			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // without the watch, the file is still duplicated at the next start of a copy
+			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // if the watch fails, changes are still picked up when the next container starts
 			target, err := os.Readlink(path)
 			if err != nil {
 				break

@@ -39,8 +39,8 @@ func (p *Plan) enterNet() error {
 	return os.NewSyscallError("enter the copy's network", unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET))
 }
 
-// addEnterNetNamespace adds the system call to s that enters the copy's network namespace, if it has one. The caller closes the
-// returned file, which may be nil, after the start.
+// addEnterNetNamespace makes the script join the copy's network namespace, if the copy has one. After the start, the caller
+// must close the returned file, which may be nil.
 func (p *Plan) addEnterNetNamespace(s *spawn.Script) (*os.File, error) {
 	if !p.OwnNet {
 		return nil, nil

@@ -71,8 +71,9 @@ var ownEntries = []string{
 	"fe00:: ip6-localnet", "ff00:: ip6-mcastprefix", "ff02::1 ip6-allnodes", "ff02::2 ip6-allrouters",
 }
 
-// entries returns the lines of the copy's hosts file, given the lines of the host's. The copy's hostname takes precedence
-// over an app of the same name: a program may listen on its hostname, and could not bind the app's service address.
+// entries returns the lines of a container's /etc/hosts. They combine the entries inherited from the machine, the app's
+// extra hosts, the container's hostname, and the names of apps. The hostname wins over an app of the same name. A program
+// may listen on its hostname, and could not bind the app's service address.
 func (n Names) entries(ofHost []string, of *Neighbours) []string {
 	var self, aliases []string
 	if n.Hostname != "" {
@@ -162,7 +163,7 @@ func (h *Host) prepareResolverFiles(p *Plan) error {
 		if err = h.createResolverFiles(dir, p.Names); err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.Refusal(err) == "") {
 			return fmt.Errorf("make the name files: %w", err)
 		}
-		return nil // on a full disk, a copy on the host's network uses the duplicates of the host's files
+		return nil // A full disk is tolerated for a container on the host's network. It then sees the host's hosts, hostname and resolv.conf instead of its own.
 	}
 
 	about, _ := json.Marshal(p.Names) // cannot fail: Names holds only plain values and an IP address
@@ -267,8 +268,9 @@ func (m *detachedMounts) cloneResolverFiles(p *Plan) error {
 	return nil
 }
 
-// attachResolverFiles mounts the copy's own hosts, hostname and resolv.conf files. Each that it lacks becomes a symlink to the
-// shared duplicate of the host's file. It runs inside the copy's root.
+// attachResolverFiles sets up hosts, hostname and resolv.conf in the container's /etc. If the container has its own version
+// of a file, that is mounted. Otherwise the file becomes a symlink to the cached version from the host. It runs inside the
+// container's root.
 func (m *detachedMounts) attachResolverFiles() error {
 	taken := map[string]bool{}
 	for _, d := range *m {

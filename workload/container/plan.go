@@ -43,7 +43,9 @@ type Plan struct {
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
 	Net    string `json:"net,omitempty"`     // the path at which the copy's network namespace is mounted
 
-	OneOff bool `json:"one_off,omitempty"` // a one-off command: the directory Own belongs to a copy that may be running
+	// OneOff is set for a one-off command. Such a command shares the directory of a copy that may be running, so it must not
+	// change the owners of the files there.
+	OneOff bool `json:"one_off,omitempty"`
 
 	Isolation
 
@@ -197,7 +199,9 @@ func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 	if p.OwnNet {
 		open := secretfiles.OpenDir(at.Secrets)
 		p.addRunSecrets(spec, open, at.Secrets)
-		if p.User.UID == 0 { // a copy that runs as root may switch users, so mount the variant that all can read
+		// A container that starts as root may switch to another user. So mount the secrets from the directory in which they
+		// are world-readable.
+		if p.User.UID == 0 {
 			source = open
 		}
 	}

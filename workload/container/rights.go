@@ -30,7 +30,7 @@ const defaultCaps = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_F
 
 // Rights describes the capabilities and privileges of a container's processes.
 type Rights struct {
-	Declared   uint64 `json:"declared,omitempty"` // capabilities that the app adds; the copy has them under any user
+	Declared   uint64 `json:"declared,omitempty"` // capabilities that the app adds; granted even if the copy does not run as root
 	Dropped    uint64 `json:"dropped,omitempty"`  // capabilities removed from the default set, before Declared is added
 	Privileged bool   `json:"privileged,omitempty"`
 	NoNewPrivs bool   `json:"no_new_privs,omitempty"`
@@ -86,8 +86,9 @@ func Available() error {
 
 // dropPrivilegesScript returns the system calls that give a child of this process the copy's user, capabilities and seccomp filter.
 //
-// The child keeps its permitted capabilities until the exec, which recomputes them. Until then it shares this process's
-// memory. Because it has more capabilities than the copy's other processes, the kernel does not let them read that memory.
+// The child deliberately keeps all its permitted capabilities until the exec, which recomputes them. The reason is that the
+// child shares its parent's memory until then. The kernel does not let a process inspect one with more capabilities, so the
+// container's other processes cannot read that memory.
 func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
 	own, bounding, ambient := ownCaps(), defaultCaps&^p.Rights.Dropped|p.Rights.Declared, p.Rights.Declared
 	if p.Rights.Privileged {

@@ -27,7 +27,7 @@ type Process struct {
 	Files  [3]uintptr // stdin, stdout and stderr; each descriptor is above 2, or already has its final number
 	Cgroup *os.File   // directory of the v2 cgroup to start the process in; nil means the caller's
 	Groups []string   // the cgroup.procs files of the v1 cgroups to start the process in
-	// Terminal is the path of the terminal behind the streams, or empty.
+	// Terminal is the path of the terminal that stdin, stdout and stderr are connected to, or empty if there is none.
 	Terminal string
 	// Tied makes the kernel kill the process when the calling thread exits. The caller must be locked to its OS thread.
 	Tied bool
@@ -137,11 +137,13 @@ func (p *Plan) startInNamespacesOf(target int, rest *spawn.Script, proc Process)
 	return pid, pidfd, err
 }
 
-// start completes the script s, which so far enters the copy's file system, and starts a process with it. It appends the
-// setup of the standard streams, the system calls of the second script, and the exec.
+// start starts a process in the container. The first script must hold the system calls that enter the container's
+// namespaces. After those, the process connects its standard streams, runs the setup script, and executes the program.
 func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
 	addStreams(s, proc.Files)
-	if proc.Sibling == nil { // an image could reach the agent's directories by /proc/self/fd/N; a launcher has none
+	// Close the descriptors inherited from the agent. Otherwise a malicious image could reach host directories through
+	// /proc/self/fd/N. The systemd launcher is a separate process without such descriptors, so it skips this.
+	if proc.Sibling == nil {
 		s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, math.MaxInt32, 0)
 	}
 	if proc.Terminal != "" {
@@ -221,7 +223,8 @@ func (p *Plan) processScript() (*spawn.Script, error) {
 
 const stepExec = "execute"
 
-// addExec adds an exec of each path at which the program may be. The first that succeeds ends the script.
+// addExec adds the system calls that execute the program. Like execvp(3), they try each candidate path in turn until one
+// works.
 func (p *Plan) addExec(s *spawn.Script, proc Process) {
 	argv, env := s.Strings(stepExec, proc.Argv), s.Strings(stepExec, proc.Env)
 	for i, path := range image.Candidates(proc.Argv[0], searchPath(proc.Env), p.Dir) {
@@ -259,7 +262,7 @@ func explainExec(err error, proc Process) error {
 	return fmt.Errorf("execute %q in the image: %w%s", name, failed.Errno, hint)
 }
 
-// transientErrnos are the errors of a start that may be gone at the next attempt.
+// transientErrnos are the errors after which it is worth trying to start the container again.
 var transientErrnos = []syscall.Errno{
 	unix.EAGAIN, unix.EBUSY, unix.EDQUOT, unix.EINTR, unix.EIO, unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EROFS, unix.ESRCH, unix.ETXTBSY,
 }

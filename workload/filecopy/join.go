@@ -32,8 +32,8 @@ func NewJoiner(w io.Writer) *Joiner {
 // Close ends the stream.
 func (j *Joiner) Close() error { return j.out.Close() }
 
-// Add copies the directory in the tar archive r to the output stream, and leaves out the subpaths listed in hidden. The
-// parameter at is the directory's path in the stream; it may be empty only in the first call.
+// Add appends the directory in the tar archive r to the output stream, under the path destPath. Only the first call may pass
+// an empty destPath. The paths in excludedPaths, relative to the directory, are left out with everything below them.
 func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	in := tar.NewReader(r)
 	h, err := in.Next()

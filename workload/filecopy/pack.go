@@ -24,9 +24,9 @@ func NameOf(p string) string {
 	return "."
 }
 
-// Pack writes a file or directory to w as a tar stream. The parameter name is its path in root, and the parameter as is its
-// name in the stream. Pack follows name if that is a symlink, but no symlink below it. It returns how many sockets, pipes
-// and devices it has left out. After an error the stream has no end marker.
+// Pack writes the file or directory at srcPath in root to w as a tar stream, under the name entryName. It follows srcPath if
+// that is a symlink, but no symlink below it. It skips sockets, pipes and devices, and returns their number. After an error
+// the stream has no end marker.
 func Pack(w io.Writer, root *os.Root, name, as string) (skipped int, err error) {
 	info, err := root.Stat(name)
 	if err != nil {

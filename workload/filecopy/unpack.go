@@ -26,9 +26,9 @@ type Options struct {
 	Name string
 	// Inherit gives each entry the owner of the directory that it is put into, if this process is root.
 	Inherit bool
-	// Whole makes the destination a replica of the stream's top directory, which must be named ".". The destination gets
-	// that directory's mode, and directories keep their setgid and sticky bits. Unless Inherit is set, entries also keep
-	// their numeric owners if this process is root. The stream may have hard links.
+	// Whole, if true, restores a complete directory tree as the destination itself. The stream's first entry must be the
+	// directory ".", whose mode the destination gets. Hard links and the setgid and sticky bits of directories are
+	// preserved. So are numeric owners, if this process is root and Inherit is false.
 	Whole bool
 	// Owners makes entries keep their numeric owners, if this process is root. Directories keep their setgid and sticky
 	// bits, and those that already exist get the owner and the mode from the stream.
@@ -91,7 +91,7 @@ type directory struct {
 	uid, gid int
 	entry    string      // name of the directory's entry in the tar stream
 	made     *tar.Header // tar header of a newly created directory; nil if it already existed
-	renewed  *tar.Header // the owner and the mode to give an existing directory
+	renewed  *tar.Header // tar header with the owner and mode to set on a directory that already existed
 	name     string      // final name of the directory within its parent
 	temp     string      // its temporary name until it is complete; empty if it has none
 }
@@ -126,7 +126,8 @@ func (u *unpacker) unpackFirstEntry(root *os.Root, dest string, h *tar.Header) e
 	return entryError("write", name, u.put(name, h))
 }
 
-// unpackNextEntry puts an entry other than the first into its directory, and completes the directories that have ended.
+// unpackNextEntry unpacks any entry after the first. Entries arrive depth first, so it begins by finishing and closing the
+// open directories that do not contain this entry.
 func (u *unpacker) unpackNextEntry(h *tar.Header) error {
 	depth := len(u.open)
 	for depth > 1 && u.open[depth-1].entry != path.Dir(h.Name) {

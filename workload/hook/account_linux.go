@@ -15,7 +15,7 @@ const privateUID = 799999
 // account is the user that a command runs as; nil is this process's own user.
 type account struct {
 	uid, gid uint32
-	groups   []uint32 // supplementary groups; nil inherits the starting thread's empty list
+	groups   []uint32 // supplementary groups; nil skips setgroups, as ConfineThread has dropped them all
 }
 
 func (a *account) isRoot() bool { return a != nil && a.uid == 0 }

@@ -41,7 +41,7 @@ type Command struct {
 	Timeout time.Duration
 	// Output is how many bytes of output are kept; required.
 	Output int
-	// Errors includes standard error in the output.
+	// Errors, if true, makes the captured output include stderr as well as stdout.
 	Errors bool
 	// Strict kills and fails a command that writes more than Output. Otherwise the
 	// end of the output is kept.
@@ -80,13 +80,14 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 	return out, err
 }
 
-// runOnOwnThread runs the command from a confined thread, whose confinement the command inherits. The thread ends with
-// its goroutine. The command would die with the thread, so the goroutine waits for the command.
+// runOnOwnThread drops the privileges of one OS thread and starts the command from it, so that the command inherits the
+// restrictions. Call it in a new goroutine: the thread is discarded when that goroutine exits. It blocks until the command
+// has finished, because the thread's exit would kill the command (Pdeathsig).
 func (c *Command) runOnOwnThread(ctx context.Context, who *account) (out []byte, err error) {
 	runtime.LockOSThread() // stays locked, so that the confined thread ends with the goroutine
 	if unix.Gettid() == unix.Getpid() {
-		// The main thread cannot end, so it must not be confined. While this goroutine holds it, the next goroutine gets
-		// another thread.
+		// This is the main thread, which cannot be discarded and so must keep its privileges. Retry in a new goroutine. That
+		// one is sure to run on another thread, because the main thread is still locked to this goroutine.
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)

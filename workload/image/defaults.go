@@ -87,8 +87,9 @@ func exposedPorts(c Config) map[string]intent.Port {
 	return ports
 }
 
-// checkDynamicPorts refuses a dynamically assigned port whose number the app does not pass to the program. The program
-// would listen on the image's port anyway, where no check and no service address looks for it.
+// checkDynamicPorts returns an error if the app has a dynamic port but does not give its number to the program, in arguments
+// or environment. The program would then listen on the image's EXPOSE port, while health checks and traffic go to the
+// dynamic port.
 func checkDynamicPorts(app intent.App, c Config) error {
 	listens := slices.Sorted(maps.Keys(exposedPorts(c)))
 	argsAndEnv := strings.Join(slices.Concat(app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)), c.Argv(app.Run.Command, app.Run.Args)), " ")

@@ -34,7 +34,7 @@ type Entry struct {
 	Time     int64  // modification time, in Unix seconds
 	Link     string // target of a symbolic or hard link
 	Caps     string // the attribute security.capability
-	Text     string // the content of a file that may be /etc/passwd or /etc/group
+	Text     string // file content, kept only for names that end in "passwd" or "group", for user lookups
 }
 
 // ErrRefused is returned for a layer that breaks a rule or a limit.

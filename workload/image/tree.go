@@ -32,7 +32,7 @@ type node struct {
 	children map[string]*node
 	length   int // length of the node's full path, in bytes
 	touched  int // last layer that wrote this node or a file below it
-	hidden   int // last layer that removed the lower layers' files from this directory
+	hidden   int // number of the latest layer whose whiteout cleared this directory
 }
 
 // Tree is the file system of an image, in memory. It resolves every symlink inside itself, so the paths that All yields
@@ -90,8 +90,8 @@ func (t *Tree) apply(f *File) error {
 	return err
 }
 
-// applyWhiteout applies a whiteout: it removes the files that lower layers have put at name in dir, and keeps those of the
-// current layer.
+// applyWhiteout deletes the named entry of a directory, as a whiteout file requests. A whiteout affects only lower layers,
+// so files that the current layer has written there stay.
 func (t *Tree) applyWhiteout(dir *node, name string) {
 	t.steps++
 	if n := dir.children[name]; n != nil && n.touched == t.layer {

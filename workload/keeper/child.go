@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// child manages the copy's processes: its main process and all descendants. The keeper is their subreaper, so a process
-// that loses its parent becomes the keeper's child, and none can escape. Only one goroutine uses a child.
+// child manages the copy's processes: its main process and all descendants. The lease keeper process is their subreaper: it
+// adopts any that loses its parent, so none can escape. It is not safe for concurrent use.
 type child struct {
 	program Program
 	null    *os.File
@@ -100,7 +100,7 @@ func (c *child) startImage(f *forkRequest) (int, error) {
 	return pid, err
 }
 
-// start forks and execs the copy. n counts the copy's starts, and is passed to it as GANGLION_START.
+// start forks and execs the copy. The copy finds the sequence number of this start in GANGLION_START.
 func (c *child) start(n int) error {
 	if err := c.reopenCgroup(); err != nil {
 		return err
@@ -128,8 +128,9 @@ func (c *child) start(n int) error {
 	return nil
 }
 
-// reopenCgroup reopens the copy's cgroup. A killed cgroup must be recreated, and an agent may have recreated it while it
-// was empty.
+// reopenCgroup gets a usable handle to the copy's cgroup before a start. If the cgroup was killed, it is recreated, because
+// newer kernels would kill any process that starts in it. Otherwise it is opened again by path, because the agent may have
+// replaced it while it was empty.
 func (c *child) reopenCgroup() error {
 	if c.cg == nil {
 		return nil
@@ -162,8 +163,8 @@ func (c *child) credential() *syscall.Credential {
 func (c *child) afterStart() {
 	pid := strconv.Itoa(c.pid)
 	_ = program.AttachV1(c.program.Attach, c.pid, c.cg)
-	// The keeper has the agent's protection from the OOM killer; the copy must
-	// not.
+	// This process inherited a negative oom_score_adj from the agent, and passed it on to the copy. Reset the copy's score,
+	// so that the OOM killer does not spare it.
 	if b, err := os.ReadFile("/proc/self/oom_score_adj"); err == nil && len(b) > 0 && b[0] == '-' {
 		_ = os.WriteFile("/proc/"+pid+"/oom_score_adj", []byte("0"), 0)
 	}

@@ -17,18 +17,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Client speaks to the keeper behind a socket. The zero value is not usable; its
-// methods may be called from any goroutine.
+// Client sends requests over a Unix socket to a lease keeper: the process that supervises a singleton copy and stops it when
+// its lease expires. Create one with NewClient. It is safe for concurrent use.
 type Client struct {
 	path string
 }
 
-// NewClient returns a client of the keeper that listens at path. It connects
-// with each request.
+// NewClient returns a client for the lease keeper process that listens on the given socket. Each request opens a new
+// connection.
 func NewClient(path string) *Client { return &Client{path: path} }
 
-// Listen makes the listening socket that a new keeper gets as its standard input. No other user may have access to its
-// directory. The caller closes the file once the keeper has been started; the socket lives as long as the keeper.
+// Listen creates the control socket for a new lease keeper process, to be passed to that process as standard input. The
+// socket's directory must be inaccessible to other users. The caller closes the returned file once the process has started;
+// the socket stays open until the process exits.
 func Listen(path string) (*os.File, error) {
 	l, err := helperproc.Listen(path)
 	if err != nil {
@@ -41,7 +42,7 @@ func Listen(path string) (*os.File, error) {
 	return l.File()
 }
 
-// StartError reports that the keeper's exec of the copy has failed.
+// StartError means that the lease keeper process failed to exec the copy's program.
 type StartError struct {
 	Errno syscall.Errno
 	Msg   string
@@ -51,20 +52,20 @@ func (e *StartError) Error() string { return e.Msg }
 
 func (e *StartError) Unwrap() error { return e.Errno }
 
-// Start sends a new keeper process the program and the lease, and returns once the program's exec has succeeded. n is the
-// number of this start of the copy.
+// Start asks a newly launched lease keeper process to run the program for as long as the lease is valid. It returns once the
+// exec has succeeded. The start number counts how often the copy has been started, including this time.
 func (c *Client) Start(ctx context.Context, p Program, lease workload.Lease, n int) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opStart, Program: &p, Lease: &lease, Start: n})
 }
 
-// Extend moves the deadline of the keeper's lease. The keeper refuses a deadline before the current one, a wrong fencing
-// token, and a lease that has already expired.
+// Extend passes a renewed lease deadline to the process that supervises the copy. It fails if the new deadline is earlier
+// than the current one, if the fencing token is wrong, or if the lease has already expired.
 func (c *Client) Extend(ctx context.Context, token uint64, deadline time.Duration) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opExtend, Token: token, Deadline: deadline})
 }
 
-// Stop asks the keeper to stop the copy for good: with a signal, and after the grace period by killing all its
-// processes. Stop does not wait for the end; the keeper exits with its copy.
+// Stop requests a permanent stop of the copy, and does not wait for it. The copy gets the signal, and all its processes are
+// killed after the grace period. The lease keeper process that supervises the copy then exits too.
 func (c *Client) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opStop, Signal: sig, Grace: grace})
 }
@@ -74,18 +75,19 @@ func (c *Client) Signal(ctx context.Context, sig syscall.Signal) (Status, error)
 	return c.roundTrip(ctx, request{Op: opSignal, Signal: sig})
 }
 
-// Freeze sets whether the keeper process stops restarting the copy and leaves restarts to the agent. An operator's hard
-// freeze of the mesh requires that.
+// Freeze suspends (true) or resumes (false) automatic restarts of the copy by its lease keeper process. While they are
+// suspended, only the agent can restart the copy. This is needed when an operator stops all automatic actions with a hard
+// freeze.
 func (c *Client) Freeze(ctx context.Context, hold bool) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opFreeze, Hold: hold})
 }
 
-// Status returns the keeper's status.
+// Status asks the lease keeper process for the current state of the copy and its lease.
 func (c *Client) Status(ctx context.Context) (Status, error) {
 	return c.roundTrip(ctx, request{Op: opStatus})
 }
 
-// roundTrip sends one request to the keeper and reads the reply.
+// roundTrip opens a connection, sends one request and reads the reply.
 func (c *Client) roundTrip(ctx context.Context, req request) (Status, error) {
 	conn, err := helperproc.Dial(ctx, c.path)
 	if err != nil {
@@ -123,17 +125,15 @@ func readReply(lines *bufio.Scanner) (r reply, err error) {
 	return r, json.Unmarshal(lines.Bytes(), &r)
 }
 
-// Watch is a connection on which a keeper sends its status. It is used by one
-// goroutine.
+// Watch is a stream of status updates from a lease keeper process. It is not safe for concurrent use.
 type Watch struct {
 	conn  net.Conn
 	lines *bufio.Scanner
 	first Status
 }
 
-// Watch connects, and returns after the keeper's first status. From then on the
-// keeper sends each change and its final status, even before the caller reads. The
-// caller closes the watch.
+// Watch subscribes to status updates from the lease keeper process, and returns once the current status has arrived. Later
+// changes and the final status queue up in the socket until the caller reads them. The caller must close the watch.
 func (c *Client) Watch(ctx context.Context) (*Watch, error) {
 	conn, err := helperproc.Dial(ctx, c.path)
 	if err != nil {
@@ -163,9 +163,9 @@ func interruptOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 }
 
-// Begin opens a watch and then calls Start, so that no exit of the copy can be missed. It calls the lease function only
-// after the keeper has answered, because the keeper's startup takes time on a busy host and the lease may be renewed
-// meanwhile. The caller closes the watch; it is nil if Begin fails.
+// Begin subscribes to status updates and then starts the copy, so that no exit can be missed. It fetches the lease from the
+// callback at the last moment, because connecting can be slow on a busy host and the lease may be renewed meanwhile. The
+// caller must close the returned watch, which is nil on error.
 func (c *Client) Begin(ctx context.Context, p Program, lease func() workload.Lease, n int) (*Watch, Status, error) {
 	w, err := c.Watch(ctx)
 	if err != nil {
@@ -179,16 +179,15 @@ func (c *Client) Begin(ctx context.Context, p Program, lease func() workload.Lea
 	return w, st, nil
 }
 
-// First returns the keeper's status when the watch began.
+// First returns the status that was received when the watch was opened.
 func (w *Watch) First() Status { return w.first }
 
 // Close ends the watch.
 func (w *Watch) Close() { w.conn.Close() }
 
-// Follow calls f with the keeper's status when the watch began and after each
-// change, until the keeper ends, the connection breaks or ctx ends. A slow f may
-// miss intermediate states. If f returns true, the agent takes over the restart
-// that the keeper is delaying.
+// Follow passes the initial status and each later change to the callback. A slow callback may miss intermediate states. If
+// the callback returns true, the lease keeper process cancels its pending restart of the copy, so that the agent can do the
+// restart instead. Follow returns when the connection closes or ctx ends.
 func (w *Watch) Follow(ctx context.Context, f func(Status) (take bool)) error {
 	defer interruptOnCancel(ctx, w.conn)()
 	for st := w.first; ; {

@@ -15,8 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
-// MayStart returns an error if the lease has too little time left to start a copy now. The keeper process repeats this check
-// at the start.
+// MayStart returns an error if the lease is too close to expiry to start a copy now. It lets a driver fail early: the lease
+// keeper process checks again just before it runs the copy.
 func MayStart(lease workload.Lease) error { return checkLeaseLive(bootclock.Now(), lease) }
 
 // alarm is a timerfd on CLOCK_BOOTTIME. Go's own timers run on a clock that
@@ -70,8 +70,8 @@ func (a *alarm) close() {
 	a.done.Wait()
 }
 
-// deadman is a kernel timer that kills the keeper, even if the keeper is stopped by SIGSTOP, gets no CPU or is stuck.
-// The copy's main process then dies by its parent death signal.
+// deadman is a kernel timer that sends SIGKILL to this process. It works even if the process is suspended, starved of CPU or
+// stuck. The copy's main process then dies by its parent death signal.
 type deadman struct {
 	id int32
 	at time.Duration

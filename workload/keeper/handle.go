@@ -15,14 +15,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
-// Process is a driver's view of a keeper's process.
+// Process lets a Handle wait for or kill a lease keeper, the parent process that supervises a singleton copy. Each driver
+// implements it.
 type Process interface {
-	// Ended is closed when the keeper and all processes of its copy have ended, or when the driver stops watching them.
+	// Ended returns a channel that is closed when the lease keeper process and all of the copy's processes have exited. It
+	// is also closed when the driver stops watching them.
 	Ended() <-chan struct{}
-	// Released reports whether the driver has only stopped watching the keeper process, without ending it. It is valid once
-	// Ended is closed.
+	// Released reports whether the Ended channel was closed because the driver stopped watching, and left the processes
+	// running. Call it only after that channel is closed.
 	Released() bool
-	// End kills the keeper and all processes of its copy, and returns when they are gone.
+	// End kills the lease keeper process and all of the copy's processes, and waits until they are gone.
 	End(ctx context.Context) error
 }
 
@@ -30,18 +32,20 @@ type Process interface {
 type HandleConfig struct {
 	Spec   workload.Spec
 	Client *Client
-	// Watch is the connection on which the keeper sends its status. It must be opened before the copy is started or adopted,
-	// so that no exit is missed. Run closes it.
+	// Watch is the stream of status updates from the lease keeper process. It must be opened before the copy is started or
+	// adopted, so that no exit is missed. Run closes it.
 	Watch   *Watch
 	Process Process
-	// Began is called with each instance that the keeper has started by itself.
+	// Began is called each time the lease keeper process has restarted the copy on its own. The argument describes the new
+	// run.
 	Began func(workload.Instance)
-	// Explain, if set, adds details that the driver knows, such as an OOM kill, to the exit status of the process pid.
+	// Explain is an optional callback that lets the driver add details to the exit status of a process, such as that it was
+	// OOM-killed.
 	Explain func(e workload.Exit, pid int) workload.Exit
 }
 
-// Handle represents a copy that runs under a keeper. It implements workload.Handle and workload.Leased. Run keeps it up
-// to date.
+// Handle controls a singleton copy through its lease keeper, the parent process that stops the copy when the lease expires.
+// It implements workload.Handle and workload.Leased. Its Run method keeps it up to date.
 type Handle struct {
 	cfg    HandleConfig
 	exited chan workload.Exit
@@ -56,7 +60,7 @@ type Handle struct {
 // exitBuffer is how many exits a Handle buffers for its reader. With more, the oldest are dropped.
 const exitBuffer = 64
 
-// NewHandle returns a handle of a keeper with the status st. Run must be called.
+// NewHandle returns a handle with the given initial status. The caller must then call its Run method.
 func NewHandle(cfg HandleConfig, st Status) *Handle {
 	h := &Handle{cfg: cfg, exited: make(chan workload.Exit, exitBuffer), ended: make(chan struct{})}
 	h.inst, h.last = h.instance(st), st
@@ -90,15 +94,15 @@ func (h *Handle) Lease() workload.Lease {
 	return h.last.Lease
 }
 
-// reconnectDelay is the wait before a Handle reconnects to its keeper.
+// reconnectDelay is how long a Handle waits before it reopens a broken status connection.
 const reconnectDelay = 20 * time.Millisecond
 
-// lastStatusTimeout is how long a Handle waits for a keeper's last status after the keeper has ended. The status is
-// already in the socket, so this matters only for an agent that gets too little CPU.
+// lastStatusTimeout limits the time for reading the final status after the lease keeper process has exited. That status is
+// already in the socket buffer, so the limit matters only if the agent is starved of CPU.
 const lastStatusTimeout = 5 * time.Second
 
-// Run follows the keeper until it and its copy have ended or the driver releases
-// them. It must be called once.
+// Run reads status updates from the lease keeper process and applies them to the handle. It returns when that process and
+// the copy have exited, or when the driver stops watching them. Call it exactly once.
 func (h *Handle) Run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var end sync.WaitGroup
@@ -108,7 +112,7 @@ func (h *Handle) Run() {
 		if h.cfg.Process.Released() {
 			return
 		}
-		select { // allow time to read the keeper's last status from the socket
+		select { // allow time to read the final status that is still in the socket
 		case <-time.After(lastStatusTimeout):
 		case <-ctx.Done():
 		}
@@ -131,8 +135,9 @@ func (h *Handle) Run() {
 	}
 }
 
-// handleStatus processes a status from the keeper, and reports whether the agent takes over a restart. The agent takes
-// over every delayed restart, because it knows the app's restart policy.
+// handleStatus applies a status update from the lease keeper process. It returns true if the copy has exited and is waiting
+// to be restarted. That cancels the pending restart, and the agent restarts the copy instead, because only the agent knows
+// the app's restart policy.
 func (h *Handle) handleStatus(st Status) (take bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -174,8 +179,9 @@ func (h *Handle) explainExit(e workload.Exit) workload.Exit {
 	return h.cfg.Explain(e, h.inst.Pid)
 }
 
-// finish delivers the copy's last exit status. If the keeper has not reported one, then the keeper was killed together with
-// its copy, by another process or by its own timer at the lease's deadline.
+// finish delivers the copy's final exit status and closes the handle's channels. If no exit was reported, it assumes
+// SIGKILL. In that case the lease keeper process died together with the copy, killed from outside or by its watchdog timer
+// when the lease expired.
 func (h *Handle) finish() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -203,9 +209,9 @@ func (h *Handle) hasEnded() bool {
 	}
 }
 
-// Timeouts after which a keeper process counts as stuck and is killed with its copy. answerTimeout is for its answer to a
-// request, and exitTimeout for its exit after the grace period. The answer to a stop request may use part of the grace
-// period, up to slowAnswerTimeout, so that an overloaded machine does not get the copy killed early.
+// Timeouts for a lease keeper process that may be stuck. It normally has answerTimeout to answer a request. For a stop
+// request it has up to slowAnswerTimeout, so that an overloaded host does not cut the copy's grace period short. After the
+// grace period it has exitTimeout to exit. If it misses a timeout during a stop, it is killed together with the copy.
 const (
 	answerTimeout     = time.Second
 	slowAnswerTimeout = 3 * time.Second
@@ -229,7 +235,7 @@ func (h *Handle) Extend(ctx context.Context, token uint64, deadline time.Duratio
 	return nil
 }
 
-// Freeze implements workload.Freezable.
+// Freeze suspends (true) or resumes (false) automatic restarts of the copy. It implements workload.Freezable.
 func (h *Handle) Freeze(ctx context.Context, hold bool) error {
 	if h.hasEnded() {
 		return nil
@@ -258,8 +264,8 @@ func (h *Handle) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// Stop implements workload.Handle. The keeper stops the copy, with the full grace period. If the keeper does not answer
-// or does not exit, it is killed with all processes of its copy.
+// Stop implements workload.Handle. It asks the copy's parent, the lease keeper process, to stop the copy with the full grace
+// period. If that process does not answer or exit in time, Stop kills it and all of the copy's processes.
 func (h *Handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	if err := h.stop(ctx, sig, grace); err != nil {
 		return fmt.Errorf("stop %s: %w", h.cfg.Spec.ID, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// phase is the state of a keeper.
+// phase is the lifecycle state of the supervised copy.
 type phase string
 
 const (
@@ -20,15 +20,15 @@ const (
 	phaseOver     phase = "over"     // nothing runs, and nothing will
 )
 
-// action is a step that the state machine asks the keeper to carry out.
+// action is an operation on the copy's processes that the state machine asks its caller to perform.
 type action int
 
 const (
 	actionNone   action = iota
-	actionStart         // start the copy, then call machine.started
-	actionSignal        // send machine.signal to the copy
-	actionKill          // kill all processes of the copy once; call machine.cleared if none is left
-	actionCheck         // call machine.cleared if no process of the copy is left
+	actionStart         // start the copy, and report the result to the state machine
+	actionSignal        // send the state machine's chosen signal to the copy
+	actionKill          // kill all of the copy's processes, then proceed as for actionCheck
+	actionCheck         // check whether all of the copy's processes are gone; if so, inform the state machine
 )
 
 const (
@@ -38,8 +38,9 @@ const (
 	maxCheckDelay   = 20 * time.Millisecond // longest delay between two checks whether the copy's processes are gone
 )
 
-// machine is the state machine that makes a keeper's decisions. It does no I/O. Each input is a method call with the
-// time on CLOCK_BOOTTIME. After an input, the caller calls next until it returns no action and a time to wake up.
+// machine decides when to start, signal, kill and restart a copy that may run only while its lease is valid. It does no I/O.
+// The caller reports each event by a method call, with the current CLOCK_BOOTTIME. It then asks for the next action and
+// performs it, until it gets actionNone.
 type machine struct {
 	phase phase
 	lease workload.Lease
@@ -55,18 +56,18 @@ type machine struct {
 	killAt        time.Duration // end of the grace period, during a stop or after the main process has exited
 	killed        bool          // the copy was killed at or after the lease's deadline
 	signal        syscall.Signal
-	signalPending bool // machine.signal still has to be sent to the copy
+	signalPending bool // the stop signal still has to be sent to the copy
 
 	failures   int           // consecutive exits without a stable run between them
 	restartAt  time.Duration // in phaseWaiting: when to restart
-	delayed    bool          // in phaseWaiting: the restart is not immediate, so the agent may take it over
+	delayed    bool          // in phaseWaiting: the restart is postponed by a back-off or a freeze
 	frozen     bool          // a hard freeze: nothing is restarted until the thaw
 	checkAt    time.Duration // when to check again whether the copy's processes are gone
 	checkDelay time.Duration
 }
 
-// begin accepts the lease and schedules the keeper's first start of the copy, which has the start number n. If n is above 1,
-// the agent has already restarted the copy with a back-off, so the keeper's next restart has a back-off too.
+// begin stores the initial lease and schedules an immediate start of the copy. A start number above 1 means that the copy
+// has run before and the agent is restarting it. That counts as one failure, so the next restart has a back-off.
 func (m *machine) begin(now time.Duration, lease workload.Lease, n int) error {
 	if m.phase != phaseIdle {
 		return fmt.Errorf("start: the keeper has a copy already, in phase %s", m.phase)
@@ -103,7 +104,8 @@ func (m *machine) extend(now time.Duration, token uint64, deadline time.Duration
 	}
 	m.lease.Deadline = deadline
 	if m.alive && m.signalled && now < deadline-m.lease.Fence {
-		m.signalled, m.fenced = false, false // if the copy still exits on the signal, it is restarted
+		// The lease was renewed after the stop signal was sent. If the copy exits anyway, it is restarted.
+		m.signalled, m.fenced = false, false
 	}
 	return nil
 }
@@ -145,13 +147,13 @@ func (m *machine) ended(now time.Duration, e Ended) {
 	}
 }
 
-// exitFollowsLeaseSignal reports whether an exit at now counts as a response to the stop signal of an expiring lease, even if
-// the lease was renewed after that signal.
+// exitFollowsLeaseSignal reports whether the copy was recently told to stop because its lease was about to expire. An exit
+// in that window is not the copy's fault, even if the lease has since been renewed.
 func (m *machine) exitFollowsLeaseSignal(now time.Duration) bool {
 	return m.fenceSignalAt > 0 && now-m.fenceSignalAt <= m.lease.Fence
 }
 
-// cleared records that all processes of the copy are gone.
+// cleared is called once all of the copy's processes are gone. It schedules a restart, unless a stop was requested.
 func (m *machine) cleared(now time.Duration) {
 	if m.alive || (m.phase != phaseRunning && m.phase != phaseEnding) {
 		return
@@ -184,22 +186,23 @@ func (m *machine) scheduleStart(now, wait time.Duration) {
 	m.phase, m.restartAt, m.delayed = phaseWaiting, now+wait, wait > 0 || m.frozen
 }
 
-// freeze suspends or resumes restarts. A connected agent takes over a pending restart and applies its own rules. Without
-// an agent, the keeper waits until the lease runs out, and then exits.
+// freeze suspends or resumes automatic restarts. If the copy exits while they are suspended, the agent decides whether to
+// restart it. If no agent is connected, this process waits for the lease to run out and then exits.
 func (m *machine) freeze(frozen bool) {
 	m.frozen = frozen
 	m.delayed = m.delayed || frozen && m.phase == phaseWaiting
 }
 
-// leaveRestartToAgent gives up the pending restart, so that the agent can do it by its own restart policy. start must be the number of
-// the copy's latest start. A restart without delay is not handed over.
+// leaveRestartToAgent cancels the pending restart, so that the agent can apply the app's restart policy instead. It does
+// nothing if the restart is immediate, or if the request is stale, which shows in an outdated start number.
 func (m *machine) leaveRestartToAgent(start int) {
 	if m.phase == phaseWaiting && m.delayed && m.start == start {
 		m.phase = phaseOver
 	}
 }
 
-// next returns the action to take now, or actionNone and the time to wake up. A wake of 0 means that no timer is needed.
+// next returns the action to take now. If none is due, it returns actionNone and the time at which to ask again, or 0 if no
+// timer is needed.
 func (m *machine) next(now time.Duration) (do action, wake time.Duration) {
 	switch m.phase {
 	case phaseIdle:
@@ -296,8 +299,8 @@ func (m *machine) nextCheck(now time.Duration, do action) (action, time.Duration
 	return do, m.checkAt
 }
 
-// deadmanDeadline returns when the kernel must kill the keeper, and with it the copy, in case the keeper is stopped,
-// starved or stuck and has not killed the copy itself. It returns 0 if no such timer is needed.
+// deadmanDeadline returns when the kernel's watchdog timer must kill this process, and with it the copy. This enforces the
+// lease even if this process is suspended, starved of CPU or stuck. It returns 0 if no timer is needed.
 func (m *machine) deadmanDeadline() time.Duration {
 	switch m.phase {
 	case phaseStarting, phaseRunning, phaseEnding:

@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	firstRequestTimeout = 15 * time.Second // how long a new keeper waits for the request to start its copy
+	firstRequestTimeout = 15 * time.Second // how long this process waits after launch for the request to start the copy
 	releaseMemoryAfter  = 2 * time.Second  // time after the start at which startup memory is released
-	closeTimeout        = 2 * time.Second  // how long an exiting keeper tries to send its last status
+	closeTimeout        = 2 * time.Second  // how long this process tries to send its final status before it exits
 )
 
-// Run is the main function of a keeper process; main must call it before anything else. Standard input is the listening
-// socket for requests; standard output and error are the copy's. Run returns when the copy has ended and will not be
-// restarted. It returns an error only if it could not initialise.
+// Run is the main function of a lease keeper: a process that runs a singleton copy and stops it when its lease expires. Call
+// it first thing in main. Standard input must be the listening control socket; the copy inherits standard output and error.
+// Run returns when the copy has ended and will not be restarted. It returns an error only if initialisation fails.
 func Run() error {
 	tuneProcess()
 	k, err := newKeeper()
@@ -35,12 +35,12 @@ func Run() error {
 	return nil
 }
 
-// keeper is the state of the keeper process. It feeds inputs to the state machine and carries out its actions, on one
-// goroutine.
+// keeper supervises one singleton copy and stops it when its lease expires. It feeds events to the state machine and
+// performs the resulting actions, all on one goroutine.
 type keeper struct {
 	m          machine
 	child      child
-	owner      *Account // the copy's user, if PID 1 started the keeper as that user
+	owner      *Account // the copy's user, if systemd started this process as that user
 	server     *server
 	alarm      *alarm
 	deadman    *deadman
@@ -55,8 +55,8 @@ func newKeeper() (k *keeper, err error) {
 	k = &keeper{m: machine{phase: phaseIdle}, ended: make(chan struct{}),
 		sigchld: make(chan os.Signal, 1), term: make(chan os.Signal, 1)}
 
-	// Signals to the agent's terminal or group are not for the keeper. They are
-	// caught, because the copy would inherit ignored signals.
+	// Discard signals that are meant for the agent's terminal or process group, such as Ctrl-C. Use a handler, not
+	// signal.Ignore: ignored signals stay ignored across exec, so the copy would ignore them too.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGPIPE, syscall.SIGTSTP)
 	signal.Notify(k.sigchld, syscall.SIGCHLD)
 	signal.Notify(k.term, syscall.SIGTERM)
@@ -81,9 +81,8 @@ func newKeeper() (k *keeper, err error) {
 	return k, nil
 }
 
-// becomeRoot switches to root if PID 1 has started the keeper as the copy's user
-// with CAP_SETUID, so that the copy cannot stop or trace its keeper. It returns
-// the copy's user, or nil if the keeper's user is unchanged.
+// becomeRoot switches this process to root, so that the copy it supervises cannot signal or trace it. This applies when
+// systemd has started the process as the copy's user, with CAP_SETUID. It returns that user, or nil if it did not switch.
 func becomeRoot() (*Account, error) {
 	uid, gid := os.Geteuid(), os.Getegid()
 	if uid == 0 || !maySetUID() {
@@ -127,7 +126,7 @@ func (k *keeper) loop() {
 			releaseMemory()
 		case <-idle.C:
 			if k.m.phase == phaseIdle {
-				k.m.stop(bootclock.Now(), 0, 0) // the agent that started the keeper has died
+				k.m.stop(bootclock.Now(), 0, 0) // the agent that launched this process has died
 			}
 		}
 	}
@@ -150,8 +149,8 @@ func (k *keeper) closeServer() {
 	}
 }
 
-// step carries out all due actions, publishes a changed status and sets the timers. It returns false when the keeper
-// must exit.
+// step performs all actions that are due, publishes the status if it has changed, and sets the timers. It returns false when
+// this process should exit.
 func (k *keeper) step() bool {
 	for {
 		do, wake := k.m.next(bootclock.Now())
@@ -204,7 +203,7 @@ func (k *keeper) perform(do action) {
 func (k *keeper) reap() {
 	if e, ok := k.child.reap(); ok {
 		if k.m.ended(bootclock.Now(), e); k.m.phase == phaseEnding {
-			k.child.image.Init().End() // quicker than the search for processes in child.kill
+			k.child.image.Init().End() // quicker than finding and killing each process
 		}
 	}
 	if !k.m.alive && k.child.isEmpty() {
@@ -219,8 +218,8 @@ func (k *keeper) answer(req request) (r reply) {
 	case opStart:
 		err = k.handleStartRequest(req)
 	case opExtend:
-		// Move the deadman timer before replying. Once the client has seen the new deadline, it can be sure that this timer
-		// does not kill the keeper any earlier.
+		// Reset the watchdog timer before replying. A client that has got the reply can then be sure that the timer will not
+		// fire at the old deadline.
 		err = errors.Join(k.m.extend(bootclock.Now(), req.Token, req.Deadline), k.deadman.set(k.m.deadmanDeadline()))
 	case opStop:
 		k.m.stop(bootclock.Now(), req.Signal, req.Grace)
@@ -248,8 +247,8 @@ func (k *keeper) signalMainProcess(sig syscall.Signal) error {
 	return syscall.Kill(k.child.pid, sig)
 }
 
-// handleStartRequest handles the request for the keeper's first start of the copy. If the start fails, the keeper exits: nothing
-// depends on it yet, and the agent gets the error.
+// handleStartRequest handles the agent's initial request to start the copy. A failed start is not retried: the agent gets
+// the error, and this process exits.
 func (k *keeper) handleStartRequest(req request) error {
 	if req.Program == nil || req.Lease == nil || len(req.Program.Argv) == 0 {
 		return errors.New("start: no program or no lease")
@@ -280,7 +279,7 @@ func (k *keeper) handleStartRequest(req request) error {
 	return err
 }
 
-// status returns the keeper's current status.
+// status returns the current state of the copy and its lease.
 func (k *keeper) status() Status {
 	st := Status{
 		Phase: string(k.m.phase), Start: k.m.start, Lease: k.m.lease, Why: k.startError,

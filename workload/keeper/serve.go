@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// server serves the connections of agents to a keeper. It holds no state of the copy: it passes every request to the
-// keeper's loop, and gets every status change from there through publish.
+// server serves the control socket through which the agent talks to this process. It forwards each request to the main loop,
+// and broadcasts the loop's status changes to watching clients.
 type server struct {
 	l     *net.UnixListener
 	calls chan loopCall
@@ -28,13 +28,13 @@ type server struct {
 	watchers map[chan Status]bool // one channel for each watcher, which buffers its newest unsent status
 }
 
-// loopCall is a request on its way to the keeper's loop, with a channel for the reply.
+// loopCall carries a client's request to the main loop, with a channel for the reply.
 type loopCall struct {
 	req   request
 	reply chan reply // buffered, so that the loop never blocks on it
 }
 
-// newServer takes over the listening socket that the keeper was started with.
+// newServer returns a server for the listening socket that this process inherited at launch.
 func newServer(f *os.File) (*server, error) {
 	l, err := net.FileListener(f)
 	if err != nil {
@@ -107,8 +107,9 @@ func (s *server) publish(st Status) {
 	}
 }
 
-// peerIsAuthorized reports whether the process at the other end of conn runs as root or as the keeper's user, which is the
-// agent's. The mode of the socket's directory enforces the same; this check covers a mode that was loosened.
+// peerIsAuthorized reports whether the connecting process runs as root or as the same user as this process. The agent always
+// does. The permissions of the socket's directory enforce the same rule; this check is a second defence in case they were
+// loosened.
 func peerIsAuthorized(conn *net.UnixConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -145,7 +146,8 @@ func (s *server) handle(conn *net.UnixConn, end <-chan struct{}) {
 	}
 }
 
-// forwardToMainLoop passes a request to the keeper's loop and returns the reply. If the loop has ended, the reply is an error.
+// forwardToMainLoop passes a request to the main loop and waits for the reply. If the loop has ended, the reply carries an
+// error.
 func (s *server) forwardToMainLoop(req request, end <-chan struct{}) (reply, bool) {
 	c := loopCall{req, make(chan reply, 1)}
 	select {
@@ -158,13 +160,13 @@ func (s *server) forwardToMainLoop(req request, end <-chan struct{}) (reply, boo
 	}
 }
 
-// watch writes the keeper's status to conn, now and at each change. It also accepts the agent's requests to take over a
-// restart (opTake).
+// watch streams the status to a client, once at the beginning and then at each change. On the same connection, the agent may
+// ask to cancel a pending restart of the copy, in order to restart the copy itself.
 func (s *server) watch(conn *net.UnixConn, format int, lines *bufio.Scanner, end <-chan struct{}) {
 	w := make(chan Status, 1)
 	s.mu.Lock()
 	w <- s.last
-	if s.watchers == nil { // the keeper is ending: send only the last status
+	if s.watchers == nil { // the server is shutting down: send only the final status
 		close(w)
 	} else {
 		s.watchers[w] = true
@@ -221,8 +223,8 @@ func readRequest(lines *bufio.Scanner) (req request, err error) {
 		}
 		return req, err
 	}
-	// Unknown fields are ignored: a newer agent adds only fields that an older
-	// keeper can do without.
+	// Unknown fields are ignored. A newer agent may send them, but within one protocol version new fields are always
+	// optional.
 	if err := json.Unmarshal(lines.Bytes(), &req); err != nil {
 		return req, fmt.Errorf("request: %w", err)
 	}

@@ -12,8 +12,9 @@ import (
 
 const memoryLimit = 8 << 20
 
-// tuneProcess lowers the keeper's memory use and raises its priority. It ignores failures: on a healthy host the keeper
-// enforces the lease without this, and an unprivileged agent cannot raise priorities.
+// tuneProcess lowers this process's memory use and raises its priority, so that it can stop the copy on time even on an
+// overloaded host. Failures are ignored: a healthy host needs no tuning, and an unprivileged process cannot raise its
+// priority.
 func tuneProcess() {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(50)

@@ -9,34 +9,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
-// Command is the command-line argument that makes the ganglion binary run as a keeper.
+// Command is the subcommand that runs the ganglion binary as a lease keeper: the process that stops a singleton copy when
+// its lease expires.
 const Command = "keeper"
 
-// Allowance is how long after the lease's deadline the kernel kills a keeper process that has not killed its copy. The
-// copy's main process dies with the keeper. Allowance is well below the time that every lease reserves for killing its copy,
-// the kill allowance (K).
+// Allowance is how much time the lease keeper process has to kill the copy after the lease expires. After that, a kernel
+// timer kills the process, and the copy's main process dies with it. The value is well below the safety margin that every
+// lease includes for killing the copy, the kill allowance (K).
 const Allowance = 150 * time.Millisecond
 
-// Program describes the program that a keeper starts and restarts.
+// Program describes the program that a lease keeper process starts and restarts.
 type Program struct {
 	Path       string   `json:"path"`
 	Argv       []string `json:"argv"`
-	Env        []string `json:"env"` // the whole environment except GANGLION_START, which the keeper adds
+	Env        []string `json:"env"` // complete environment, except GANGLION_START, which is added at each start
 	Dir        string   `json:"dir"`
-	User       *Account `json:"user,omitempty"`        // nil: the user that the keeper was started as
+	User       *Account `json:"user,omitempty"`        // nil: the user that the lease keeper process was started as
 	Plain      bool     `json:"plain,omitempty"`       // keep all privileges: the user is root
-	KeepGroups bool     `json:"keep_groups,omitempty"` // the copy inherits the keeper's supplementary groups
-	// Cgroup is the directory of the copy's own cgroup v2. If empty, the copy consists of all descendants of the keeper.
+	KeepGroups bool     `json:"keep_groups,omitempty"` // the copy inherits the supplementary groups of its parent process
+	// Cgroup is the directory of the copy's own cgroup v2. If it is empty, the copy's processes are found by walking the
+	// process tree.
 	Cgroup string `json:"cgroup,omitempty"`
 	// Attach lists the cgroup v1 files to which the pid of each started process is written.
 	Attach []string `json:"attach,omitempty"`
-	// Grace is how long the copy may take to exit when the keeper process gets SIGTERM from PID 1. The keeper then sends the
-	// copy the stop signal that the lease names.
+	// Grace is how long the copy may take to exit when systemd stops its unit or the host shuts down. It counts from when
+	// the copy is sent its stop signal.
 	Grace time.Duration `json:"grace,omitempty"`
-	// Settings has the copy's process settings. The keeper applies only the umask and LowPorts, and the driver applies the
-	// rest. For LowPorts the keeper must have CAP_NET_BIND_SERVICE.
+	// Settings holds the copy's process settings. The driver applies most of them. The lease keeper process applies only the
+	// umask and the permission to bind ports below 1024, for which it needs CAP_NET_BIND_SERVICE itself.
 	Settings workload.Settings `json:"settings,omitzero"`
-	// Image is set if the copy runs a container image, which the keeper mounts. It then replaces Path, Dir, User and Settings.
+	// Image describes the container image to mount and run, if any. When Image is set, it takes the place of Path, Dir, User
+	// and Settings.
 	Image *container.Plan `json:"image,omitempty"`
 }
 
@@ -47,7 +50,7 @@ type Account struct {
 	Groups []uint32 `json:"groups,omitempty"` // supplementary groups; nil inherits those of the forking thread
 }
 
-// Ended is the exit status of one run of the copy, in the keeper's wire format. Handle converts it to a workload.Exit.
+// Ended is the exit status of one run of the copy, as sent over the control socket. Handle converts it to a workload.Exit.
 type Ended struct {
 	Start  int            `json:"start"`
 	Code   int            `json:"code"`
@@ -56,33 +59,34 @@ type Ended struct {
 	Fenced bool           `json:"fenced,omitempty"` // the copy was stopped because its lease was expiring
 }
 
-// Status is the current state of a keeper.
+// Status is the state of a singleton copy and its lease, as reported by the lease keeper process that supervises the copy.
 type Status struct {
 	Phase     string         `json:"phase"` // idle, starting, running, ending, waiting, over
 	Start     int            `json:"start"` // number of the last start
 	Pid       int            `json:"pid,omitempty"`
 	StartTime uint64         `json:"start_time,omitempty"` // start time of the process Pid, in clock ticks since boot
-	Began     time.Duration  `json:"began,omitempty"`      // when the keeper started the process Pid, as time since boot
+	Began     time.Duration  `json:"began,omitempty"`      // when the copy's current main process was started, as time since boot
 	Lease     workload.Lease `json:"lease"`
 	Last      Ended          `json:"last,omitzero"` // the copy's latest exit status; Last.Start is 0 before the first exit
-	// Delayed means that a restart is waiting, which the agent may take over.
+	// Delayed is true if the copy has exited and its restart is postponed by a back-off or a freeze. The agent may then
+	// cancel that restart and do it itself.
 	Delayed bool   `json:"delayed,omitempty"`
 	Why     string `json:"why,omitempty"` // the error of the last restart, if it failed
 }
 
-// Keeps reports whether the keeper runs a copy, or will restart one. It is false once the lease has expired: nobody can
-// extend the lease then, and the keeper kills the remaining processes.
+// Keeps reports whether the copy is running or is going to be restarted. It is false once the lease has expired, because an
+// expired lease cannot be extended and any remaining processes get killed.
 func (s Status) Keeps() bool {
 	return s.Start > 0 && s.Phase != string(phaseOver) && bootclock.Now() < s.Lease.Deadline
 }
 
-// wireFormat is the latest version of the protocol between agents and keepers, which may be of different releases. A new
-// optional field keeps the version; a new required field raises it. A keeper answers in the version of the request, and
-// refuses versions that it does not know.
+// wireFormat is the latest version of the protocol between the agent and a lease keeper process. The two may be of different
+// releases. A new required field raises the version; a new optional field does not. A reply uses the version of its request,
+// and requests of an unknown version are refused.
 const wireFormat = 1
 
-// request is a message to a keeper, sent as one line of JSON. A connection carries one request, except that opTake
-// requests may follow an opWatch.
+// request is a message from the agent to a lease keeper process, sent as one line of JSON. A connection normally carries one
+// request. Only a watch connection may carry more, to cancel pending restarts.
 type request struct {
 	Format   int             `json:"format,omitempty"` // 0 means format 1
 	Op       string          `json:"op"`
@@ -103,12 +107,12 @@ const (
 	opStop   = "stop"   // stop the copy without a restart; uses Signal and Grace
 	opSignal = "signal" // send request.Signal to the copy's main process
 	opStatus = "status"
-	opWatch  = "watch" // the keeper sends its status now and at each change
-	opTake   = "take"  // the agent takes over the restart that follows start number request.Start
+	opWatch  = "watch" // stream the status, now and at each change
+	opTake   = "take"  // cancel the pending restart, so that the agent can do it instead; uses Start
 	opFreeze = "hold"  // suspend restarts if request.Hold is true, or else resume them
 )
 
-// reply is a message from a keeper, sent as one line of JSON.
+// reply is a message from a lease keeper process to the agent, sent as one line of JSON.
 type reply struct {
 	Format int           `json:"format,omitempty"` // protocol version, copied from the request
 	Status Status        `json:"status"`

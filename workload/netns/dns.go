@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RedirectDNS adds nftables rules to a copy's new network namespace. They redirect DNS queries for 127.0.0.11:53 to the
-// gateway's address minus one, which the host then translates. ns is a descriptor of the namespace, and addr is the copy's
-// address.
+// RedirectDNS makes the agent's DNS server reachable at 127.0.0.11:53 inside a copy's new network namespace. Its nftables
+// rules send the queries to an unused address just below the gateway, such as 10.1.2.0 for 10.1.2.1. The host forwards them
+// from there to the DNS server.
 //
 // The rules keep no state, so the namespace needs no connection tracking. No socket is involved,
 // so the copy may bind port 53 itself.

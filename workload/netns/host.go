@@ -24,8 +24,9 @@ import (
 
 // Config configures a Host.
 type Config struct {
-	Dir       string       // directory of the bind mounts (pins) that keep namespaces alive; see func Dir
-	ForPID1   bool         // PID 1 starts the copies or the agent, so it must see the namespace mounts
+	Dir string // directory of the bind mounts (pins) that keep namespaces alive; see func Dir
+	// ForPID1 makes the namespace mounts visible to systemd (PID 1). Set it if the agent or its copies run as systemd units.
+	ForPID1   bool
 	Simulated bool         // only allocate addresses; create nothing in the kernel
 	Logger    *slog.Logger // default: none
 }
@@ -110,8 +111,8 @@ func (h *Host) Adopt(running []workload.Instance) []workload.Net {
 	return nets
 }
 
-// adopt returns the network of one running copy. If the namespace's pin (its bind mount) vanished with the mount
-// namespace of an earlier agent, adopt mounts it again.
+// adopt returns the network of one running copy. The bind mount of its namespace may have vanished when the previous agent
+// exited; adopt then mounts it again.
 func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 	ofProcess := "/proc/" + strconv.Itoa(inst.Pid) + "/ns/net"
 	c := inst.Spec.Container
@@ -125,8 +126,8 @@ func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 		return c.Net
 	}
 
-	// inst.Pid may be a keeper or launcher process. Those run in the host's network namespace, which must never be
-	// bind-mounted as a copy's.
+	// The pid may belong to a helper process that starts or supervises the copy, and helpers run in the host's network
+	// namespace. So mount the process's namespace only if it differs from the host's.
 	if ns, err := os.Open(ofProcess); err == nil {
 		defer ns.Close()
 		if !program.SameFile("/proc/self/fd/"+strconv.Itoa(int(ns.Fd())), "/proc/self/ns/net") {
@@ -138,8 +139,8 @@ func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
 	return c.Net
 }
 
-// Make creates a network namespace for a version of a copy, with an address from at.Block if that is set. It returns a
-// FullError if the block has no free address.
+// Make creates a network namespace for a version of a copy. If the subnet has an address block, the copy gets an address
+// from it. Make returns a FullError if the block has no free address.
 func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net, error) {
 	for {
 		var n workload.Net

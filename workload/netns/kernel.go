@@ -21,11 +21,12 @@ import (
 // copyLink is the name of the veth in a copy.
 const copyLink = "eth0"
 
-// hostMAC is the hardware address of each veth on the host. udev replaces a random one a moment
-// later, after the copy may have learned it.
+// hostMAC is the fixed MAC address of the host's end of every veth. If the kernel picked a random address, udev would change
+// it a moment later, and the copy's ARP cache could keep the old one.
 var hostMAC = net.HardwareAddr{2, 0, 0, 0, 0, 1}
 
-// LinkName returns the name of the veth on the host that leads to the copy with an IPv4 address.
+// LinkName returns the name of the host's end of a copy's veth, given the copy's IPv4 address. For example, 10.1.2.7 gives
+// "gln7".
 func LinkName(addr netip.Addr) string { return LinkPrefix + strconv.Itoa(int(addr.As4()[3])) }
 
 // errNameTaken is returned by createNetwork if an interface that this Host has not made already has the veth's name.
@@ -136,11 +137,11 @@ func hostVethOf(n workload.Net) (netlink.Link, error) {
 	return link, err
 }
 
-// deleteNetworks deletes the veths, the connection tracking entries and the namespace mounts (pins) of networks. The
-// pins go last, so that after a crash the next agent finds them and finishes the work.
+// deleteNetworks deletes the veths, the connection tracking entries and the namespace mounts of networks. The mounts go
+// last, so that after a crash the next agent finds them and finishes the work.
 //
-// A veth is deleted explicitly, because an open socket can keep its namespace alive. A half-created veth without an alias is
-// not found here. Its namespace never had a socket, so that veth vanishes with the namespace.
+// Veths are deleted explicitly, because an open socket can keep a namespace and its veth alive. The lookup misses a veth
+// whose creation was interrupted. That is harmless: its namespace never had a socket, so the veth vanishes with it.
 func deleteNetworks(list []workload.Net, forPID1 bool) error {
 	var errs []error
 	var flows flowFilter

@@ -20,11 +20,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// mainDir holds the pins of a host's main agent. A pin is a bind mount that keeps a copy's network namespace alive.
+// mainDir is the default directory for the bind mounts that keep the network namespaces of copies alive. Any additional
+// agent on the same host uses a directory of its own.
 const mainDir = "/run/ganglion/netns"
 
-// Dir returns the directory in which the agent of a data directory mounts the network namespaces of its copies. Agents
-// other than the host's main one get a directory of their own, because they can have copies of the same names.
+// Dir returns the directory in which an agent bind-mounts the network namespaces of its copies. A host's primary agent uses
+// a fixed path. Each additional agent gets a path derived from its data directory, so that copy names cannot collide between
+// agents.
 func Dir(dataDir string, main bool) string {
 	if main {
 		return mainDir
@@ -33,8 +35,8 @@ func Dir(dataDir string, main bool) string {
 	return fmt.Sprintf("%s-%x", mainDir, sum[:6])
 }
 
-// namespaceFileName returns the file name at which a new namespace is mounted: APP.N@ADDRESS@RANDOM. The random part keeps a
-// driver from taking a new namespace for an earlier one that it has prepared.
+// namespaceFileName returns the file name at which a new namespace is mounted: APP.N@ADDRESS@RANDOM. The random part makes
+// each name unique, so that a driver cannot confuse a new namespace with an earlier one of the same copy.
 func namespaceFileName(id workload.CopyID, addr netip.Addr) string {
 	text, _ := addr.MarshalText() // empty without an address
 	return fmt.Sprintf("%s.%d@%s@%s", id.App, id.N, text, strings.ToLower(rand.Text()[:8]))
@@ -61,8 +63,8 @@ func Pinned(n workload.Net) bool {
 	return unix.Statfs(n.Namespace, &st) == nil && st.Type == unix.NSFS_MAGIC
 }
 
-// pinNamespace bind-mounts the namespace ns at the path of n, which keeps it alive. With forPID1 the mount is made in
-// the mount namespace of PID 1, from where it normally propagates to the caller's.
+// pinNamespace keeps the namespace ns alive by bind-mounting it at the path of n. If shareWithSystemd is true, the mount is
+// made in the mount namespace of PID 1, from where it normally propagates to the caller's.
 func pinNamespace(ns *os.File, n workload.Net, forPID1 bool) error {
 	dir := filepath.Dir(n.Namespace)
 	if err := errors.Join(program.MountPoint(filepath.Dir(dir)), os.MkdirAll(dir, 0o700)); err != nil {
@@ -82,7 +84,7 @@ func pinNamespace(ns *os.File, n workload.Net, forPID1 bool) error {
 		return nil
 	}
 	if forPID1 {
-		if err := inPID1MountNamespace(bind); err != nil && !errors.Is(err, fs.ErrNotExist) { // the caller may have a /run of its own
+		if err := inPID1MountNamespace(bind); err != nil && !errors.Is(err, fs.ErrNotExist) { // Ignore ErrNotExist: if the caller has a private /run, PID 1 cannot see the mount point.
 			return err
 		}
 	}

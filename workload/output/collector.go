@@ -79,11 +79,11 @@ type collector struct {
 	buf     []byte
 	journal journalQueue
 	waiting map[*source]bool // sources to check again: they have no writer, or pending journal messages
-	visited time.Time        // when revisit last checked the waiting sources
+	visited time.Time        // time of the last periodic check of pipes with no writer or with unsent journal lines
 }
 
-// open opens the store's directory, the control pipe and the epoll instance. It takes two locks on the control pipe: one
-// excludes other collectors, and the other shows the store this process's pid.
+// open opens the output directory, the control pipe and the epoll instance. It takes two locks on the control pipe. The
+// flock keeps a second collector from running. The fcntl lock lets the agent look up this process's pid.
 func (c *collector) open() (err error) {
 	if c.root, err = os.OpenRoot(c.cfg.Dir); err != nil {
 		return err
@@ -94,11 +94,12 @@ func (c *collector) open() (err error) {
 	if err := unix.Flock(c.control, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return err
 	}
-	_ = unix.FcntlFlock(uintptr(c.control), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}) // this lock reveals the pid, which the store needs to replace the collector
+	// The agent queries this lock for the collector's pid when it needs to restart the collector.
+	_ = unix.FcntlFlock(uintptr(c.control), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK})
 	if c.epollFD, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return err
 	}
-	return c.watch(c.control, unix.EPOLLIN|unix.EPOLLET) // edge-triggered, because the pipe reports a hang-up while no store runs
+	return c.watch(c.control, unix.EPOLLIN|unix.EPOLLET) // Use edge triggering, or epoll would report a hang-up endlessly while the agent is down.
 }
 
 func (c *collector) watch(fd int, events uint32) error {
@@ -160,19 +161,20 @@ func (c *collector) run(ctx context.Context) error {
 			sleep.For(ctx, batchDelay)
 		}
 		if !store && len(c.sources) == 0 {
-			store = c.readControl() // a new store may have opened the pipe, which causes no epoll event
+			store = c.readControl() // check again: a restarted agent opens the pipe without causing an epoll event
 		}
 	}
 	return nil
 }
 
-// readControl opens the pipes that the store has announced, and reports whether a store runs.
+// readControl reads the copy IDs that the agent has written to the control pipe, and opens the output pipes of those copies.
+// It reports whether the agent still has the control pipe open.
 func (c *collector) readControl() (store bool) {
 	for {
 		var buf [4096]byte
 		n, err := unix.Read(c.control, buf[:])
 		if n <= 0 {
-			return err != nil // EAGAIN means that a store has the pipe open; EOF, that none has
+			return err != nil // EAGAIN: the agent has the pipe open; EOF: it has not
 		}
 		lines := bytes.Split(append(c.line, buf[:n]...), []byte("\n"))
 		c.line = lines[len(lines)-1]
@@ -207,15 +209,18 @@ func (c *collector) add(id workload.CopyID) {
 
 func (c *collector) remove(src *source) {
 	c.queueForJournal(src, src.lines.expire(time.Now().Add(journalWindow)))
-	_ = unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_DEL, src.fd, nil) // a fork may share the descriptor for a moment
+	// Unregister explicitly. Closing the descriptor does not remove it from epoll while a just-forked child holds a
+	// duplicate.
+	_ = unix.EpollCtl(c.epollFD, unix.EPOLL_CTL_DEL, src.fd, nil)
 	unix.Close(src.fd)
 	delete(c.sources, int32(src.fd))
 	delete(c.pipes, src.inode)
 	delete(c.waiting, src)
 }
 
-// drain moves one chunk from a source's pipe to its file, and returns the chunk's size. It closes a pipe without
-// writers, unless systemd may restart the copy's unit: systemd then opens the pipe, which needs a reader.
+// drain moves one chunk of output from a pipe to its log file, and returns the chunk's size. A pipe with no writers left is
+// normally closed. It stays open while the copy's systemd unit exists, because systemd can reopen the pipe for a restart
+// only if it has a reader.
 func (c *collector) drain(src *source) int {
 	n, err := src.drain(c.buf, c.cfg)
 	vacant := err != nil
@@ -241,7 +246,8 @@ func (c *collector) drain(src *source) int {
 	return n
 }
 
-// queueForJournal queues messages of a source for the journal, and notes whether revisit must check the source later.
+// queueForJournal queues messages of one stream for the systemd journal. It also marks the stream for the periodic check if
+// the stream has unsent messages or no writer.
 func (c *collector) queueForJournal(src *source, messages []string) {
 	if len(messages) > 0 && !c.journal.add(journalBatch{src.id, src.name, src.unit, messages}) {
 		src.lines.skipped += len(messages)

@@ -30,8 +30,8 @@ func (l *lastLines) trim() {
 	}
 }
 
-// LastLines finds where the last N lines of a text begin, where N is the parameter most. The text is the concatenation of
-// pieces. The result is the index of a piece and the byte offset within it.
+// LastLines finds where the last maxLines lines of a text begin, like tail -n. The text is given in consecutive pieces. The
+// result is the index of a piece and a byte offset within it.
 func LastLines(pieces [][]byte, most int) (first, skip int) {
 	lines, last := 0, true
 	for n := len(pieces) - 1; n >= 0; n-- {

@@ -19,39 +19,42 @@ const (
 )
 
 const (
-	markMergeWindow   = 100 * time.Millisecond // writes to one stream within this time are recorded as one position mark
-	maxOrderedBytes   = 64 << 10               // limit on the new output that is read to interleave its lines
-	maxPendingMarks   = 1 << 14                // marks kept in memory until the next flush
+	markMergeWindow = 100 * time.Millisecond // writes to the same stream within this time share one index entry
+	// maxOrderedBytes is how much new output one update reads at most to work out the order of stdout and stderr lines.
+	maxOrderedBytes   = 64 << 10
+	maxPendingMarks   = 1 << 14 // maximum number of index entries buffered in memory between flushes
 	recentEndWindow   = 5 * time.Second
-	maxOrderFileBytes = 1 << 20   // size of orderFile above which old marks are thinned out
-	maxRunsFileBytes  = 256 << 10 // size of runsFile above which only keptRuns starts are kept
+	maxOrderFileBytes = 1 << 20   // size at which order.log is compacted by dropping some of its old entries
+	maxRunsFileBytes  = 256 << 10 // size at which the oldest records are dropped from starts.log
 	keptRuns          = 1000
-	maxSizeReads      = 4 // most reads of the streams' sizes in one update
+	maxSizeReads      = 4 // maximum attempts to measure stdout and stderr while the copy keeps writing
 )
 
-// ledger records in which order stdout and stderr of one copy grow, and at which output position each start begins. The
-// only I/O under mu is reading the sizes of the two streams, so that a restart can record its position without waiting.
-// diskMu is held while the ledger's files are used; it is taken before mu.
+// ledger is an index of one copy's output. It lets readers interleave stdout and stderr in the order written, and find the
+// output of each run of the copy. Lock diskMu, which guards the index files, before mu. The only I/O allowed under mu is
+// reading the two stream sizes, so that a restart never waits for the disk.
 type ledger struct {
 	id         workload.CopyID
 	dir        string // absolute
 	streams    [len(streamNames)]*stream
-	watches    [len(streamNames)]int32 // inotify watch descriptors; ledgerSet.mu guards them, watched and busyChecks
+	watches    [len(streamNames)]int32 // inotify watch descriptors. This field and the next two are guarded by ledgerSet.mu.
 	watched    bool
 	busyChecks int // consecutive checks that found much new output
 
 	diskMu sync.Mutex
 	size   int64 // size of orderFile, in bytes
 
-	mu          sync.Mutex
-	loaded      bool // the latest mark and the latest start have been read from disk
-	last        mark
-	grew        int           // index of the stream that grew in the last mark; -1 if both did, or after a flush
-	since       time.Time     // when the last mark was added
-	marks       []mark        // position marks that are not yet written to disk
+	mu     sync.Mutex
+	loaded bool // whether the newest entries of the index files have been read from disk
+	last   mark
+	// grownStream is the stream that the newest index entry is for: 0 for stdout, 1 for stderr. It is -1 for both, and after
+	// a flush.
+	grew        int
+	since       time.Time     // when the newest index entry was added
+	marks       []mark        // index entries that are not yet written to disk
 	runs        []startRecord // start records that are not yet written to disk
 	run         startRecord   // record of the copy's latest start
-	boundary    mark          // output position at which the copy's next start begins; valid if hasBoundary
+	boundary    mark          // position at which the output of the copy's next run begins; valid if hasBoundary
 	hasBoundary bool
 	endedUntil  Cursor // where the output of the most recently exited run ends
 	endedAt     time.Time
@@ -80,7 +83,8 @@ func streamEnds(streams [len(streamNames)]*stream, was Cursor) (to Cursor, wrote
 	return to, wrote
 }
 
-// load reads the last mark and the last start from the ledger's files, unless that is already done.
+// load restores the last recorded stdout and stderr offsets, and the record of the copy's latest run, from the index files.
+// It reads them only once.
 func (l *ledger) load() {
 	l.mu.Lock()
 	known := l.loaded
@@ -113,9 +117,9 @@ func (l *ledger) update() (grown int64) {
 	return l.updateWithWriteOrder(nil, func() []int { return nil })
 }
 
-// updateWithWriteOrder records how much stdout and stderr have grown, and returns the total in bytes. turns lists stream indexes in
-// the order of the copy's writes, and the function latest returns an up-to-date list. If the list has grown while the sizes
-// were read, they are read again.
+// updateWithWriteOrder adds the copy's new output to the index, and returns its size in bytes. The write order lists the
+// stream of each write: 0 for stdout, 1 for stderr. The callback returns that list up to date. If it shows that the copy
+// wrote while the streams were being measured, they are measured again.
 func (l *ledger) updateWithWriteOrder(turns []int, latest func() []int) (grown int64) {
 	l.load()
 	var from, to Cursor
@@ -140,7 +144,8 @@ func (l *ledger) updateWithWriteOrder(turns []int, latest func() []int) (grown i
 		return 0
 	}
 
-	// If the copy alternated between stdout and stderr, the new text is needed to match its lines to those writes.
+	// If the copy alternated between stdout and stderr, the sizes alone do not show where it switched. Read the new output,
+	// so that it can be split at line ends.
 	g := streamGrowth{from: from, to: to, wrote: wrote, turns: turns}
 	if len(turns) > 2 && to.sum()-from.sum() <= maxOrderedBytes {
 		for i, st := range l.streams {
@@ -163,8 +168,8 @@ func (l *ledger) updateWithWriteOrder(turns []int, latest func() []int) (grown i
 	return to.sum() - from.sum()
 }
 
-// add appends a mark to the pending ones, or merges it into the last if the same stream grew again shortly after. The
-// caller holds mu.
+// add buffers an index entry for the next flush. It merges the entry into the previous one if both are for the same stream
+// and close in time. The caller holds mu.
 func (l *ledger) add(m mark) {
 	if m.when.Before(l.last.when) {
 		m.when = l.last.when
@@ -187,11 +192,11 @@ func (l *ledger) add(m mark) {
 		l.marks = append(l.marks, m)
 		return
 	}
-	l.marks[len(l.marks)-1] = m // the disk does not keep up: overwrite the newest pending mark
+	l.marks[len(l.marks)-1] = m // the buffer is full because the disk is slow: overwrite the newest entry
 }
 
-// forgetTruncated drops the marks of output that is gone because the copy has truncated its
-// file.
+// forgetTruncated resets the index after the copy has truncated its own output file. It discards the recorded write order,
+// and lowers all stored offsets to the new end of the output.
 func (l *ledger) forgetTruncated(to Cursor) {
 	l.diskMu.Lock()
 	defer l.diskMu.Unlock()
@@ -226,7 +231,8 @@ func (l *ledger) recordEnd(exit string) {
 	}
 }
 
-// markNextStartPosition makes the current end of the output the place where the next start begins. The caller holds mu.
+// markNextStartPosition remembers the current end of the output. Anything written after it belongs to the copy's next run.
+// The caller holds mu.
 func (l *ledger) markNextStartPosition() {
 	to, _ := streamEnds(l.streams, l.last.at)
 	l.boundary, l.hasBoundary = mark{to, time.Now()}, true
@@ -256,8 +262,8 @@ func (l *ledger) lastRunOutputRange() (from, to Cursor) {
 	return l.run.at, to
 }
 
-// flush writes the pending marks and starts to disk. If the disk is full, only the order of the output is lost, not the
-// output.
+// flush appends the buffered entries to the index files. A failure, such as a full disk, loses only index data and none of
+// the output itself.
 func (l *ledger) flush() error {
 	l.diskMu.Lock()
 	defer l.diskMu.Unlock()

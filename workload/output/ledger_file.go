@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// blockBytes is how much of a ledger's file is read at a time.
+// blockBytes is how much of an index file is read at a time.
 const blockBytes = 16 << 10
 
 func openLedger(path string, flag int) (*os.File, error) {
@@ -40,7 +40,7 @@ func appendLines(path string, b []byte) (size int64, err error) {
 	return size + int64(n), err
 }
 
-// readTail parses the last 4 KiB of a ledger file, and returns the file's size too.
+// readTail parses the last 4 KiB of an index file, and returns the file's size too.
 func readTail(path string) (runs []startRecord, size int64) {
 	f, err := openLedger(path, os.O_RDONLY)
 	if err != nil {
@@ -55,7 +55,7 @@ func readTail(path string) (runs []startRecord, size int64) {
 	return parseLedgerLines(readLinesAt(f, from, 4096)), info.Size()
 }
 
-// readLinesAt reads about size bytes of whole lines, beginning with the first line that starts at or after from.
+// readLinesAt reads a byte range of the file, and returns the complete lines in it. Partial lines at either end are dropped.
 func readLinesAt(f io.ReaderAt, from int64, size int) []byte {
 	begin := max(from-1, 0) // read one byte earlier, to see whether a line begins exactly at the offset
 	buf := make([]byte, size+1)
@@ -70,8 +70,8 @@ func readLinesAt(f io.ReaderAt, from int64, size int) []byte {
 	return buf[:bytes.LastIndexByte(buf, '\n')+1]
 }
 
-// marksAfter skips the marks in a ledger file for which the function before returns true, and returns about one file block
-// of the marks that follow. It uses a binary search, so the skipped marks must all be at the beginning.
+// marksAfter does a binary search in an index file for the first entry that the callback does not skip. It returns about one
+// file block of entries from there on. All entries to be skipped must come first in the file.
 func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	f, err := openLedger(path, os.O_RDONLY)
 	if err != nil {
@@ -98,8 +98,8 @@ func marksAfter(path string, before func(mark) bool) (marks []mark) {
 	return marks
 }
 
-// compactOrderFile shrinks orderFile. It drops the marks of deleted output, and every other mark of the older half, so that the
-// order of old output becomes coarser.
+// compactOrderFile shrinks the index file that records how stdout and stderr interleave. It drops the entries for output
+// that has been deleted. It also drops every second entry in the older half, so old output is interleaved less precisely.
 func (l *ledger) compactOrderFile() error {
 	path := filepath.Join(l.dir, orderFile)
 	b, err := os.ReadFile(path)
@@ -110,7 +110,7 @@ func (l *ledger) compactOrderFile() error {
 	oldest := l.oldestKeptPosition()
 	var marks []mark
 	for _, r := range parseLedgerLines(b) {
-		if r.at.atMost(oldest) != r.at { // skip marks that precede the kept output of both streams
+		if r.at.atMost(oldest) != r.at { // keep only entries that refer to output that is still on disk
 			marks = append(marks, r.mark)
 		}
 	}

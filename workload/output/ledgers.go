@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// ledgerSet has the ledger of each tracked copy, and updates it as the copy writes.
+// ledgerSet holds the output index of each tracked copy, and updates it as the copy writes.
 type ledgerSet struct {
 	log     *slog.Logger
 	watcher *watcher // nil without inotify; the streams are then polled once a second
@@ -27,13 +27,14 @@ func newLedgerSet(log *slog.Logger) *ledgerSet {
 	return &ledgerSet{log: log, watcher: w, byCopy: map[workload.CopyID]*ledger{}, writers: map[int32]watchedStream{}}
 }
 
-// get returns the ledger of a copy, nil if the copy is not tracked.
+// get returns the output index of a copy, or nil if the copy is not tracked.
 func (s *ledgerSet) get(id workload.CopyID) *ledger {
 	l, _ := s.lookup(id)
 	return l
 }
 
-// lookup returns the ledger of a copy, or nil, and reports whether inotify watches the copy's streams.
+// lookup returns the output index of a copy, or nil if the copy is not tracked. It also reports whether inotify watches the
+// copy's stdout and stderr.
 func (s *ledgerSet) lookup(id workload.CopyID) (l *ledger, watched bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,7 +42,7 @@ func (s *ledgerSet) lookup(id workload.CopyID) (l *ledger, watched bool) {
 	return l, l != nil && l.watched
 }
 
-// add registers l and returns it. If the copy already has a ledger, add returns that one.
+// add registers an output index and returns it. If the copy already has one, add returns that one instead.
 func (s *ledgerSet) add(l *ledger) *ledger {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,8 +76,9 @@ func (s *ledgerSet) rewatch(l *ledger) {
 	}
 }
 
-// poll updates the ledgers of the copies that inotify does not watch, and flushes all ledgers. With includeWatched it
-// updates all of them, since older kernels report no event for a splice into a pipe.
+// poll checks for new output from the copies that inotify does not watch, and flushes all output indexes. If includeWatched
+// is true, it checks the watched copies too. That catches output written with splice(2), for which older kernels send no
+// inotify event.
 func (s *ledgerSet) poll(includeWatched bool) {
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.byCopy))

@@ -163,8 +163,8 @@ func (l *collectorLink) pid() (pid int) {
 	return pid
 }
 
-// run keeps a collector running until ctx ends. It replaces one that does not read, and one of
-// another release.
+// run keeps the log collector process running until ctx ends. It restarts the collector if that stops responding to pings.
+// At the beginning, it also restarts a collector that still runs a different ganglion binary.
 func (l *collectorLink) run(ctx context.Context) {
 	if l.cfg.StartCollector == nil {
 		return

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// mark records the positions that stdout and stderr of a copy had reached at one moment. The output between two marks is
-// read as stdout, then stderr; marks are placed so that this matches the real order as closely as it is known.
+// mark records the offsets that a copy's stdout and stderr had reached at one moment. Readers get the output between two
+// entries as stdout first, then stderr. Entries are placed so that this matches the real order as closely as it is known.
 type mark struct {
 	at   Cursor
-	when time.Time // time of these positions, with millisecond precision
+	when time.Time // when stdout and stderr reached the recorded offsets, to the millisecond
 }
 
-// startRecord describes one start of a copy. The embedded mark is the position at which its output begins; that output ends
-// where the next start's begins.
+// startRecord describes one execution of a copy, from a start or restart until the exit. The embedded index entry gives the
+// position at which its output begins. That output ends at the position in the next record.
 type startRecord struct {
 	mark
 	start   int // 1 for the first start after the copy was placed, then counting restarts
@@ -40,7 +40,8 @@ func (c *Cursor) setOffset(i int, pos int64) {
 	}
 }
 
-// sum returns the total bytes of both streams. It puts the cursors of one copy in chronological order.
+// sum returns the stdout offset plus the stderr offset. Offsets only grow, so of two cursors for the same copy, the later
+// one has the larger total.
 func (c Cursor) sum() int64 { return c.Stdout + c.Stderr }
 
 // atMost returns the minimum of both cursors, for each stream.
@@ -53,8 +54,8 @@ func (c Cursor) atLeast(o Cursor) Cursor {
 	return Cursor{max(c.Stdout, o.Stdout), max(c.Stderr, o.Stderr)}
 }
 
-// appendTo writes a mark as one line: milliseconds, stdout, stderr. A later release may
-// add fields.
+// appendTo appends the index entry to b as one line: Unix time in milliseconds, stdout offset, stderr offset. A later
+// release may add fields.
 func (m mark) appendTo(b []byte) []byte {
 	b = strconv.AppendInt(b, m.when.UnixMilli(), 10)
 	b = append(b, ' ')
@@ -64,7 +65,8 @@ func (m mark) appendTo(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// appendTo writes a start as one line: its mark, number and version, then the time and kind of its exit.
+// appendTo appends the record to b as one line: start time, stdout offset, stderr offset, start number and version. If the
+// process has exited, the exit time and exit status follow.
 func (r startRecord) appendTo(b []byte) []byte {
 	b = r.mark.appendTo(b)
 	b = append(b[:len(b)-1], ' ')
@@ -110,8 +112,8 @@ func parseLedgerLine(line string) (r startRecord, ok bool) {
 	return r, true
 }
 
-// parseLedgerLines parses the lines of a ledger file, and leaves out those that are damaged or whose position goes backwards. A
-// line that repeats a start and adds its end replaces the line before it.
+// parseLedgerLines parses an index file. It skips lines that are damaged or whose offsets go backwards. A process is
+// recorded twice, when it starts and again when it exits; the second record replaces the first.
 func parseLedgerLines(b []byte) (runs []startRecord) {
 	var last Cursor
 	for line := range strings.Lines(string(b)) {
@@ -133,7 +135,7 @@ type streamGrowth struct {
 	text     [2][]byte    // new output of each stream; read only if the streams alternated
 }
 
-// marks returns the position marks that put the new output in order. If the copy alternated between stdout and stderr, it is
+// marks returns the index entries that put the new output in order. If the copy alternated between stdout and stderr, it is
 // assumed to have switched after each line (see interleaveLines). Otherwise the stream that was written first comes first.
 func (g streamGrowth) marks(now time.Time) []mark {
 	now = now.Truncate(time.Millisecond)
@@ -170,11 +172,11 @@ func (g streamGrowth) marks(now time.Time) []mark {
 	return []mark{{Cursor{g.from.Stdout, g.to.Stderr}, at(g.wrote[1])}, {g.to, at(g.wrote[0])}}
 }
 
-// interleaveLines interleaves the new lines of stdout and stderr. A turn is a series of writes to one stream. Going backwards,
-// each turn gets one line. A stream's first turn gets all its remaining lines, since earlier writes may not have been
-// observed.
+// interleaveLines estimates the order of the new stdout and stderr lines, and returns it as index entries. The sequence of
+// writes is known, but not their sizes. So it assumes one line per write, and matches lines to writes from the end. Leftover
+// lines go to the stream's first write, because earlier writes may have gone unobserved.
 func (g streamGrowth) interleaveLines(now time.Time) (out []mark) {
-	left := [2]int{} // number of entries of g.turns still to handle, for each stream
+	left := [2]int{} // for each stream, the number of writes not yet matched to a line
 	for _, i := range g.turns {
 		left[i]++
 	}

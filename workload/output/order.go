@@ -7,13 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// writeOrder gives a reader the order in which a copy wrote to stdout and stderr, as a sequence of marks.
+// writeOrder reads a copy's output index, to give a log reader the order in which the copy wrote to stdout and stderr.
 type writeOrder struct {
 	path    string // path of the copy's orderFile
 	ledger  *ledger
 	watched bool // inotify watches the copy, so the order of new output will be recorded
 	streams [len(streamNames)]*stream
-	marks   []mark        // loaded marks that the reader has not passed yet
+	marks   []mark        // loaded index entries that the reader has not passed yet
 	runs    []startRecord // all recorded starts
 }
 
@@ -24,14 +24,15 @@ func (s *Store) orderOf(id workload.CopyID, streams [len(streamNames)]*stream) *
 	o.ledger, o.watched = s.ledgers.lookup(id)
 	if l := o.ledger; l != nil {
 		s.ledgers.drainEvents(l)
-		_ = l.flush() // a full disk loses only the order, not the output
+		_ = l.flush() // on failure, no output is lost, only the interleaving of stdout and stderr
 	}
 	o.runs = readStarts(dir)
 	return o
 }
 
-// next returns the first mark after the given position. If none is recorded, it derives one from the file sizes. If waits is
-// set and inotify watches the copy, it returns false instead, because an exact mark will be recorded.
+// next returns the first index entry after the given position. For output that is not indexed yet, it normally estimates an
+// entry from the file sizes. But if the caller can wait and inotify watches the copy, it returns false, because an exact
+// entry will be written soon.
 func (o *writeOrder) next(at Cursor, waits bool) (m mark, ok bool) {
 	for read := false; ; read = true {
 		for len(o.marks) > 0 && o.marks[0].at.atMost(at) == o.marks[0].at {

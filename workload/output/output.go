@@ -2,8 +2,8 @@
 // process per host that outlives the agent, moves the bytes into size-limited files. Pipes and files lie in a directory
 // that no copy can write. Readers use absolute offsets, which stay valid while the files rotate.
 //
-// A store without a collector gives copies the files themselves, opened for appending, and limits their size by
-// copy-and-truncate. It does the same for copies that an earlier release has started.
+// If no collector is configured, copies append directly to the log files, and the Store rotates those by copy-and-truncate.
+// The same applies to copies that were started by a release without a collector.
 //
 // The store also records the order of a copy's writes to stdout and stderr, and where the output of each start begins (see
 // DESIGN.md). The process driver and the systemd driver both use this package.
@@ -85,7 +85,7 @@ type Store struct {
 	collector *collectorLink
 
 	tracking sync.Mutex               // held while a copy becomes tracked or released; taken before mu
-	released map[workload.CopyID]bool // released copies, which stay tracked until their pipes are empty
+	released map[workload.CopyID]bool // copies that no longer run here, but stay tracked until their pipes are drained
 
 	mu      sync.Mutex
 	streams map[streamKey]*stream // output streams that this agent process has used
@@ -227,13 +227,14 @@ func openStdoutAndStderr(open func(name string) (*os.File, error)) (both [len(st
 func (s *Store) Ended(id workload.CopyID, exit string) {
 	if l := s.ledgers.get(id); l != nil {
 		l.recordEnd(exit)
-	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // the copy ended while no agent ran
+	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // The copy has output on disk but is not tracked yet. That happens if it exited while the agent was down.
 		s.Track(id)
 		s.track(id).recordEnd(exit)
 	}
 }
 
-// Began records a start of a copy. The start's output begins where the copy last ended, or where its files were opened.
+// Began records that a copy was started or restarted. All output since the copy's last exit, or else since its log files
+// were opened, is attributed to the new process.
 func (s *Store) Began(id workload.CopyID, start int, version string) {
 	if l := s.ledgers.get(id); l != nil {
 		l.recordStart(start, version)

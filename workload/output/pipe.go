@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipeName returns the file name of a stream's named pipe. It is a hidden name, because `cat *` would block on the pipe
-// and take output out of it.
+// pipeName returns the file name of the named pipe for stdout or stderr. The leading dot keeps shell globs from matching it.
+// Otherwise `cat *` in the log directory would hang on the pipe and consume the copy's output.
 func pipeName(name string) string { return "." + name + ".pipe" }
 
 // openPipe makes a named pipe in dir if it is missing, and opens it. Its mode lets a copy open

@@ -58,7 +58,8 @@ type ReadOptions struct {
 func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, fn func(Chunk) error) error {
 	r := s.newReader(id, opt, fn)
 	r.refresh()
-	r.until, _ = streamEnds(r.order.streams, opt.From) // fix the end now: a copy may write faster than fn reads
+	// Stop at the present end of the output. Otherwise the read might never catch up with a copy that writes fast.
+	r.until, _ = streamEnds(r.order.streams, opt.From)
 	if opt.Until != nil {
 		r.until = r.until.atMost(*opt.Until)
 	}
@@ -119,8 +120,8 @@ func (s *stream) tailPosition(end int64, lines int) int64 {
 	}
 }
 
-// fill reads output from pos on into buf. It returns the number of bytes and their real position, which is later if pos
-// was rotated away.
+// fill reads the stream into the buffer, starting at the given offset. It returns the number of bytes read and the offset of
+// the first one. That offset is later than requested if log rotation has deleted the requested output.
 func (s *stream) fill(buf []byte, pos int64) (fill int, at int64) {
 	at = pos
 	for fill < len(buf) {

@@ -7,18 +7,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// endOfTime is a cursor that no output reaches, and whose sum does not overflow.
+// endOfTime is a position beyond all output, used to mean "no limit". Its two offsets are small enough to be added without
+// overflow.
 var endOfTime = Cursor{1 << 60, 1 << 60}
 
-// reader merges stdout and stderr of a copy into the order in which they were written, by the marks in the ledger.
+// reader merges a copy's stdout and stderr into the order in which they were written, using the copy's output index.
 type reader struct {
-	store         *Store
-	id            workload.CopyID
-	order         *writeOrder
-	fn            func(Chunk) error
-	at            Cursor
-	until         Cursor
-	run           int // the start whose output is read, as an index of order.runs; -1 before the first start
+	store *Store
+	id    workload.CopyID
+	order *writeOrder
+	fn    func(Chunk) error
+	at    Cursor
+	until Cursor
+	// Index in order.runs of the process whose output is being read. It is -1 for output that precedes all recorded
+	// processes.
+	run           int
 	version       string
 	follow        bool
 	buffers       [len(streamNames)]streamBuffer
@@ -54,7 +57,9 @@ func (r *reader) begin(opt ReadOptions) error {
 		if err != nil {
 			return err
 		}
-		if opt.Version == "" { // the last lines of one version may lie anywhere
+		// Without a version filter, skip ahead to the last lines. With a filter, matching lines could be anywhere, so all
+		// output must be scanned.
+		if opt.Version == "" {
 			r.at.setOffset(i, max(r.at.offset(i), st.tailPosition(min(end, r.until.offset(i)), opt.Tail)))
 		}
 	}
@@ -71,7 +76,7 @@ func (r *reader) begin(opt ReadOptions) error {
 
 // readAvailable passes all available output to the callback.
 func (r *reader) readAvailable(ctx context.Context) error {
-	var done [len(streamNames)]bool // streams that are exhausted, whatever the marks say
+	var done [len(streamNames)]bool // streams with nothing left to read, even if the index lists more output
 	for i := range r.buffers {
 		if _, err := r.order.streams[i].end(); err != nil {
 			return err
@@ -137,8 +142,8 @@ func (r *reader) runEnd() Cursor {
 	return r.until
 }
 
-// nextLimit returns the position up to which the reader can read before it must switch streams or reaches the copy's next
-// start. It also returns the mark that has the time of that output.
+// nextLimit returns how far the reader can read in one go: up to the next switch between stdout and stderr, or the next
+// restart of the copy. It also returns the index entry that holds the timestamp of that output.
 func (r *reader) nextLimit(done [len(streamNames)]bool) (to Cursor, m mark, ok bool) {
 	reached := func(c Cursor) bool {
 		for i := range streamNames {
@@ -159,7 +164,7 @@ func (r *reader) nextLimit(done [len(streamNames)]bool) (to Cursor, m mark, ok b
 		r.run++
 	}
 
-	for at := r.at; ; at = at.atLeast(m.at) { // skip marks beyond an exhausted stream
+	for at := r.at; ; at = at.atLeast(m.at) { // skip index entries that cover no readable output
 		if m, ok = r.order.next(at, r.follow); !ok {
 			return to, m, false
 		}
@@ -169,7 +174,7 @@ func (r *reader) nextLimit(done [len(streamNames)]bool) (to Cursor, m mark, ok b
 	}
 
 	if to = m.at.atMost(r.runEnd()); reached(to) {
-		to = r.runEnd() // the marks and the recorded starts disagree
+		to = r.runEnd() // the two index files disagree: read up to the copy's next restart
 	}
 	return to, m, true
 }
@@ -188,8 +193,9 @@ func (r *reader) pickStream(to Cursor, done [len(streamNames)]bool) int {
 	return -1
 }
 
-// chunkLength returns how many bytes of data form the next chunk of stream i: whole lines that begin before the offset in
-// the parameter to. In follow mode, an unfinished line is held back for one poll, in case its end arrives.
+// chunkLength returns how many bytes of the buffered data to deliver as the next chunk. A chunk normally consists of whole
+// lines that begin before stopOffset. In follow mode, an unfinished line is held back for one poll, in case the rest of it
+// arrives.
 func (r *reader) chunkLength(i int, data []byte, to, runEnd int64) int {
 	at := r.at.offset(i)
 	if int64(len(data)) > runEnd-at {

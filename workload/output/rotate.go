@@ -13,8 +13,9 @@ import (
 // An error about one stream does not stop the rotation of the others.
 func (s *Store) Rotate() error { return s.rotate(false) }
 
-// rotate implements Rotate. With piped it also checks the files of streams that have a pipe, because after a downgrade a
-// copy may have been started without its pipe.
+// rotate implements Rotate. It normally skips streams that have a pipe, because the collector rotates those. If includePiped
+// is true it checks them too: after a downgrade, a copy may have been started that writes straight to the file and ignores
+// the pipe.
 func (s *Store) rotate(piped bool) error {
 	s.mu.Lock()
 	all := make([]*stream, 0, len(s.streams))
@@ -30,7 +31,7 @@ func (s *Store) rotate(piped bool) error {
 			if !piped {
 				continue
 			}
-			limit += 2 * chunkBytes // more than the collector lets a file grow
+			limit += 2 * chunkBytes // add a margin, so as never to rotate a file that the collector is managing
 		}
 		if err := st.rotate(limit, s.cfg.Keep); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, fmt.Errorf("rotate %s of %s: %w", st.name, st.dir, err))
@@ -39,10 +40,9 @@ func (s *Store) rotate(piped bool) error {
 	return errors.Join(errs...)
 }
 
-// rotate copies the current log file to a new rotated file and truncates it, if it is larger than limit. Output written
-// between the last read and the truncation is lost (microseconds). Output more than twice limit before the end is
-// skipped, so that a sparse file of a terabyte costs no more than any other. If the disk is full, the output is dropped
-// rather than left to grow.
+// rotate rotates the current log file by copy-and-truncate, if it is larger than maxBytes. Only its last 2*maxBytes bytes
+// are saved, so that even a huge sparse file is rotated quickly. Output written in the microseconds between copying and
+// truncating is lost. If the disk is full, the file is truncated without being saved.
 func (s *stream) rotate(limit int64, keep int) error {
 	info, err := os.Lstat(s.path(liveFileName(s.name)))
 	if err != nil || info.Size() <= limit {
@@ -124,7 +124,7 @@ func (f streamFiles) rotateByRename(keep int) error {
 	return errors.Join(err, f.dropOldest(keep))
 }
 
-// dropOldest removes the oldest rotated files until keep files remain, including the current one.
+// dropOldest deletes the oldest rotated log files, so that at most maxFiles remain. The current log file counts as one.
 func (f streamFiles) dropOldest(keep int) error {
 	ps, err := f.listRotatedFiles()
 	if err != nil {

@@ -14,17 +14,18 @@ type Run struct {
 	Version     string
 	Starts      int
 	Began       time.Time
-	End         // how and when the run's last start ended
+	End         // exit status and exit time of the last attempt
 	From, Until Cursor
 }
 
-// End is how and when a start of a copy ended. It is zero while that is not known.
+// End records how and when a copy's process exited. It is the zero value until an exit is recorded.
 type End struct {
 	Exit  string // exit code, signal name, "stopped", "fenced" or "unknown"
 	Ended time.Time
 }
 
-// Runs lists the runs of a copy, oldest first. It is empty for output of a release that noted no starts.
+// Runs lists the runs of a copy, oldest first. The list is empty if the output was written under an older ganglion release,
+// which did not record runs.
 func (s *Store) Runs(id workload.CopyID) []Run {
 	r := s.newReader(id, ReadOptions{}, nil)
 	r.refresh()
@@ -32,8 +33,8 @@ func (s *Store) Runs(id workload.CopyID) []Run {
 	return groupStarts(r.order.runs, end)
 }
 
-// groupStarts groups consecutive starts into runs. A new run begins where the start number does not grow, or the version
-// changes.
+// groupStarts groups process start records into runs. A run is an initial start plus all the restarts that follow it. A new
+// run begins when the version changes or the start number is reset; for example, the numbers 1, 2, 3, 1, 2 make two runs.
 func groupStarts(starts []startRecord, end Cursor) (runs []Run) {
 	for i, st := range starts {
 		if i == 0 || st.start <= starts[i-1].start || st.version != starts[i-1].version {

@@ -36,8 +36,9 @@ func (s *Scanner) end() Cursor {
 	return end
 }
 
-// Scan calls visit for each whole line since the last call, without its line ending. ended reports whether the process
-// that wrote the line has exited. If a stream has grown by more than maxScan, Scan reads only the last part.
+// Scan passes each complete line written since the last call to the callback, without the line ending. The callback's second
+// argument is true if the process that wrote the line has exited. If a stream has grown by more than maxScan bytes, only the
+// newest part is read.
 func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, ended bool)) error {
 	end := s.end()
 	if end == s.at {

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// source is one output stream as the collector sees it: a pipe and the files that it is drained into. It reaches the
-// files only through the open root, because data_dir may be renamed while the collector runs.
+// source is the collector's state for one output stream: a pipe, and the log files that it is drained into. The files are
+// opened relative to a directory handle, not by absolute path, because data_dir may be renamed while the collector runs.
 type source struct {
 	streamFiles
 	id        workload.CopyID
@@ -116,8 +116,8 @@ func (s *source) hasWriter() bool {
 	return hangups == 0
 }
 
-// writeLostOutputNotice appends a line about dropped output to file, and returns the new size. It first makes sure that there is free
-// space for more than that line.
+// writeLostOutputNotice appends a line that says how much output was dropped, and returns the file's new size. It first
+// reserves disk space for a whole chunk of output, so that a nearly full disk does not fill up with nothing but notices.
 func (s *source) writeLostOutputNotice(file *os.File, size int64) (int64, error) {
 	if err := unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, size, chunkBytes); err == unix.ENOSPC || err == unix.EDQUOT { //nolint:errorlint // a bare errno
 		return size, err

@@ -36,7 +36,7 @@ type stream struct {
 	pipe   atomic.Pointer[os.File] // a read end, which keeps unread output alive; nil: not open
 	listed atomic.Pointer[cachedLogFileOffset]
 
-	growth  sync.Mutex // guards the fields written and reached
+	growth  sync.Mutex // guards the two fields below
 	written int64      // end position of the current log file at the last call of tryEndPosition
 	reached int64      // position that tryEndPosition last returned
 }
@@ -110,9 +110,9 @@ func (s *stream) end() (int64, error) {
 	return e.end(), err
 }
 
-// measure returns the current size of the stream, including the bytes in its pipe. The collector moves bytes by splice,
-// which holds the pipe's lock until they are in the file, so each byte is in exactly one of the two. The sum is therefore
-// exact if the file's size has not changed while the pipe's bytes were counted.
+// measure returns the current size of the stream: the bytes in its log files plus those still in its pipe. The collector
+// moves bytes from pipe to file concurrently, with an atomic splice. To count each byte once, measure checks the file size
+// before and after it counts the pipe, and retries if the size has changed.
 func (s *stream) measure() (e extent, err error) {
 	var piped int64
 	var pipe unix.Stat_t
@@ -130,7 +130,8 @@ func (s *stream) measure() (e extent, err error) {
 	if e.piped > 0 {
 		e.wrote = time.Now()
 	}
-	// The pipe's mtime is when the copy itself wrote, which orders the streams. On overlayfs it never changes.
+	// Prefer the pipe's mtime: it shows when the copy wrote, while the file's shows when the collector did. Ignore it if it
+	// is stale, because overlayfs never updates it.
 	if own := time.Unix(pipe.Mtim.Unix()); e.wrote.Sub(own) < markMergeWindow {
 		e.wrote = own
 	}
@@ -195,8 +196,9 @@ func (s *stream) measureFile() (extent, error) {
 	return e, err
 }
 
-// measureByListing returns the size of the stream's files by listing their directory. It accepts the size of the current
-// log file only if no rotation happened while that was read. The first attempt assumes that there are no rotated files.
+// measureByListing returns the size of the stream's log files by listing their directory. It retries if the rotated files
+// have changed since the previous attempt, because a concurrent rotation would make the total wrong. The first attempt
+// assumes that there are no rotated files.
 func (f streamFiles) measureByListing() (extent, error) {
 	var before int64
 	for range maxReadTries {
@@ -238,7 +240,8 @@ func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
 	return 0, pos, errRotating
 }
 
-// readAssumingExtent makes one attempt of readAt, assuming that the stream still has the extent e.
+// readAssumingExtent makes one attempt of readAt. Its result is valid only if the stream has not changed since it was
+// measured.
 func (s *stream) readAssumingExtent(e extent, buf []byte, pos int64) (n int, at int64, err error) {
 	switch {
 	case pos < e.base:

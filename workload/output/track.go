@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Track makes Run rotate and watch the output of a copy that an earlier agent process has started.
+// Track resumes log rotation and indexing for a copy that was started before the agent restarted.
 func (s *Store) Track(id workload.CopyID) { s.trackAndWatch(id).load() }
 
 // trackAndWatch tracks a copy, and watches the pipes or the files that it writes to now.
@@ -39,8 +39,8 @@ func (s *Store) Release(id workload.CopyID) {
 	s.untrackReleased()
 }
 
-// untrackReleased untracks the released copies whose pipes are empty. The others wait for the collector:
-// a pipe loses its content when the last process closes it.
+// untrackReleased frees the resources of the copies that were passed to Release. It skips a copy until the collector has
+// drained its pipes, because closing the last descriptor of a pipe discards the unread output.
 func (s *Store) untrackReleased() {
 	s.tracking.Lock()
 	defer s.tracking.Unlock()
@@ -51,7 +51,7 @@ func (s *Store) untrackReleased() {
 		}
 		if delete(s.released, id); l != nil {
 			s.ledgers.drainEvents(l)
-			_ = l.flush() // a full disk loses only the order, not the output
+			_ = l.flush() // on failure, no output is lost, only the interleaving of stdout and stderr
 			s.untrack(l)
 		}
 	}

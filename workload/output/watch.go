@@ -13,16 +13,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// eventBatchDelay is how long inotify events are collected after the first. It limits how often the agent reads the
-// sizes, not the precision of the order.
+// eventBatchDelay is how long inotify events are left to accumulate before they are processed. Batching limits how often the
+// agent stats the log files. The queued events still show the order of the writes to stdout and stderr.
 const eventBatchDelay = 5 * time.Millisecond
 
 // maxEventsPerBatch limits the inotify events that are processed at once.
 const maxEventsPerBatch = 1 << 14
 
-// Thresholds above which inotify stops watching a copy for a while. floodBytes limits the output between two checks.
-// busyBytes is a lower threshold that must be reached in maxBusyChecks consecutive checks, which is 6 MB/s for a tenth of a
-// second.
+// A copy that writes very much output loses its inotify watch for a while. That happens if one check finds more than
+// floodBytes of new output. It also happens if maxBusyChecks checks in a row each find at least busyBytes. The second rule
+// amounts to about 6 MB/s for 100 ms.
 const (
 	floodBytes    = 256 << 10
 	busyBytes     = 32 << 10
@@ -35,8 +35,9 @@ const (
 type watcher struct {
 	ino *inotify.Watcher
 
-	mu    sync.Mutex        // held while events are processed; taken before ledgerSet.mu
-	turns map[*ledger][]int // for each copy, stream indexes in write order that its ledger has not recorded yet
+	mu sync.Mutex // held while events are processed; taken before ledgerSet.mu
+	// For each copy, the sequence of writes that are not indexed yet: 0 for stdout, 1 for stderr.
+	turns map[*ledger][]int
 }
 
 // watchedStream identifies the stream of a copy that an inotify watch belongs to.
@@ -91,9 +92,9 @@ func (s *ledgerSet) watch(ctx context.Context) {
 	}
 }
 
-// drainEvents processes the queued inotify events. It updates the ledgers of the copies that have written, and the ledgers
-// passed as arguments. The ledger of a watched copy is updated only here, so that its output is always recorded together
-// with the write order that the events show.
+// drainEvents processes the queued inotify events, and updates the output index of each copy that has written. Indexes
+// passed as arguments are updated even without an event. A watched copy's index must be updated only here, because only the
+// events show how its stdout and stderr writes interleave.
 func (s *ledgerSet) drainEvents(also ...*ledger) {
 	w := s.watcher
 	if w == nil {
@@ -130,7 +131,8 @@ func (s *ledgerSet) drainEvents(also ...*ledger) {
 	clear(w.turns)
 }
 
-// readEvents adds the queued inotify events to watcher.turns and returns their number. The caller holds watcher.mu.
+// readEvents reads the queued inotify events, notes the stream that each one is for, and returns their number. The caller
+// holds watcher.mu.
 func (s *ledgerSet) readEvents() (taken int) {
 	turns := s.watcher.turns
 	for taken < maxEventsPerBatch {

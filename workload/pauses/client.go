@@ -14,18 +14,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Timeouts for a guard process to start, and to answer once its pause is over. They are long enough for an overloaded machine.
+// Timeouts for the helper process that pauses copies: one for it to start, and one for it to confirm that it has resumed
+// them. Both are long enough for an overloaded machine.
 const (
 	guardStartTimeout  = 10 * time.Second
 	guardAnswerTimeout = 2 * time.Second
 )
 
-// StartGuard starts the guard, the helper process that carries out a pause, with socket as its standard input. The guard
-// must outlive the agent. StartGuard need not wait for the exec. kill ends a guard that does not answer.
+// StartGuard starts the helper process that pauses and resumes copies, with the socket as its standard input. The helper
+// must be able to outlive the agent. There is no need to wait for the exec. The returned function kills a helper that does
+// not answer.
 type StartGuard func(ctx context.Context, socket *os.File) (kill func(), err error)
 
-// pauseWithGuard has a guard process pause the task's processes until ctx ends, and calls begun once all have stopped.
-// It returns when they run again. The error is nil if the pause has held until the end of ctx.
+// pauseWithGuard pauses the requested processes through a helper process, until ctx ends. It invokes the callback once all
+// of them are paused, and returns when they run again. The error is nil only if they stayed paused until ctx ended.
 func pauseWithGuard(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -41,7 +43,7 @@ func pauseWithGuard(ctx context.Context, start StartGuard, task Task, begun func
 	}
 
 	for _, record := range task.Records {
-		_ = os.WriteFile(record, nil, 0o600) // a full disk must not prevent the pause
+		_ = os.WriteFile(record, nil, 0o600) // best effort: pause the copy even if the disk is too full for this marker file
 		defer os.Remove(record)              //nolint:errcheck // it may not have been written
 	}
 	r, err := talkToGuard(ctx, conn, task, begun)
@@ -49,19 +51,20 @@ func pauseWithGuard(ctx context.Context, start StartGuard, task Task, begun func
 		return r.err()
 	}
 
-	// The guard has failed, so resume the processes from here.
+	// The helper process has died or hangs, so resume the paused processes directly.
 	resume := func() {
 		for _, part := range task.Parts {
 			part.Resume()
 		}
 	}
-	resume() // resume first, because killing the guard may have to wait for PID 1
+	resume() // resume first: killing the helper may need a slow request to systemd
 	kill()
 	resume()
 	return fmt.Errorf("its guard has ended or does not answer: %w", err)
 }
 
-// talkToGuard sends the task to the guard, calls begun when the pause has begun, and returns the guard's last reply.
+// talkToGuard sends the pause request to the helper process, and returns the helper's final reply. It invokes the callback
+// as soon as the helper reports that the processes are paused.
 func talkToGuard(ctx context.Context, conn *os.File, task Task, begun func(workload.Pause)) (r reply, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -72,7 +75,7 @@ func talkToGuard(ctx context.Context, conn *os.File, task Task, begun func(workl
 		return r, err
 	}
 
-	// Closing the sending side tells the guard to end the pause.
+	// When ctx ends, close our sending side of the socket. The helper process takes that as the signal to resume the copies.
 	defer context.AfterFunc(ctx, func() {
 		_ = raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_WR) })
 		_ = conn.SetDeadline(time.Now().Add(guardAnswerTimeout))

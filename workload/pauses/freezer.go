@@ -16,14 +16,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// subgroup is the child cgroup that holds a copy's processes during a pause, if their own cgroup also contains the
-// keeper. Package senses knows the name too.
+// subgroup is the name of a temporary child cgroup in which a singleton copy is frozen. The copy's own cgroup cannot be
+// frozen, because it also holds the process that enforces the copy's lease. The package reflexes/senses depends on this
+// name.
 const subgroup = "paused"
 
 // moveRounds limits the rounds of moving processes out of the subgroup, for a copy that keeps forking.
 const moveRounds = 100
 
-// freezer pauses processes with the cgroup v2 freezer. A cgroup that is gone counts as paused, because its command has ended.
+// freezer pauses processes with the cgroup v2 freezer. A cgroup that no longer exists counts as paused, because all its
+// processes have exited.
 type freezer struct {
 	Part
 	frozen bool // this freezer has frozen the cgroup; false if an operator had already done so
@@ -51,7 +53,8 @@ func (f *freezer) prepare() error {
 	return moveToCgroup(f.pidsOutsideSubgroup(), f.dir())
 }
 
-// pidsOutsideSubgroup returns the processes of the copy that are still in the keeper's cgroup, and not yet in the subgroup.
+// pidsOutsideSubgroup returns the copy's processes that have yet to be moved into the child cgroup that gets frozen. It
+// excludes the lease keeper process, which must keep running.
 func (f *freezer) pidsOutsideSubgroup() []int {
 	if f.Keeper.Pid == 0 {
 		return nil
@@ -85,8 +88,8 @@ func (f *freezer) pids() (pids []int, err error) {
 	return pids, err
 }
 
-// held reports whether the processes are still frozen. It does not check the event "frozen 1", which is 0 while a killed
-// process exits.
+// held reports whether the processes are still frozen. It reads cgroup.freeze, and not the frozen flag in cgroup.events. The
+// kernel briefly clears that flag while a killed process exits.
 func (f *freezer) held() bool {
 	return len(f.pidsOutsideSubgroup()) == 0 && (Frozen(f.dir()) || !cgroupHasEvent(f.dir(), "populated 1"))
 }
@@ -111,8 +114,8 @@ func (f *freezer) cleanUp() {
 		_ = moveToCgroup(cgroupMembers(f.dir()), f.Group) // a process that stays in the subgroup still runs
 	}
 
-	// When a keeper process dies, PID 1 kills its copy one cgroup at a time, and can miss a process that is being moved
-	// between them. Kill those processes here.
+	// If the copy's supervising process has died, systemd kills the copy, one cgroup at a time. It can miss a process that
+	// the loop above was moving to the parent cgroup at that moment. Kill any such survivors.
 	if moved && !f.Keeper.isRunning() {
 		for _, pid := range f.pidsOutsideSubgroup() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)

@@ -28,11 +28,11 @@ type Gate struct {
 	changed  chan struct{}
 }
 
-// activePause is one pause in progress. The gates of all its copies share it.
+// activePause is one pause in progress. It may cover several copies, which then all refer to the same value.
 type activePause struct {
 	end   context.CancelCauseFunc
 	ended chan struct{} // closed when the processes run again
-	err   error         // the result of the pause; valid once ended is closed
+	err   error         // result of the pause; read it only after the channel above is closed
 }
 
 // lockWhen waits until ready returns true, and then returns with the gate locked. If ctx ends first, the gate is not locked.
@@ -79,8 +79,9 @@ func (g *Gate) Interrupt(why error) (done func()) {
 	return func() { g.change(func() { g.busy-- }) }
 }
 
-// WhileStopped runs the function do while the copy is stopped and cannot start. It first ends any pause, takes the given
-// lock, which every start needs, and calls vacate to end the copy's processes. Errors begin with the operation op.
+// WhileStopped stops the copy and runs an action during which the copy cannot start. It ends any pause, acquires startLock
+// to block starts, calls stopProcesses, and then runs the action. Errors are prefixed with the operation's name and the
+// copy's ID.
 func (g *Gate) WhileStopped(starts sync.Locker, op string, id workload.CopyID, vacate, do func() error) error {
 	defer g.Interrupt(ErrReplaced)()
 	starts.Lock()
@@ -95,9 +96,9 @@ func (g *Gate) WhileStopped(starts sync.Locker, op string, id workload.CopyID, v
 	return nil
 }
 
-// Admit waits until the copy is not paused, so that a command can be started next to it. New pauses then wait until the
-// caller calls one of the returned functions. launched registers the command's processes, so that later pauses include them;
-// done unregisters them.
+// Admit must be called before running a command in a copy, such as a health check. It waits until the copy is not paused,
+// and then blocks new pauses until either returned function is called. Call the first once the command has started, so that
+// later pauses include its processes. Call the second when the command has ended or has failed to start.
 func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err error) {
 	if err := g.lockWhen(ctx, func() bool { return g.pause == nil }); err != nil {
 		return nil, nil, err
@@ -126,8 +127,9 @@ func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err
 	return launched, done, nil
 }
 
-// acquireForPause waits until no start, stop or other pause is in progress, and reserves the gate for the pause h. It
-// returns the commands that run next to the copy, and a function that ends the reservation.
+// acquireForPause reserves the copy for a pause, after waiting for any start, stop or other pause to finish. It returns the
+// processes of running commands, such as health checks, which must be paused too. The returned function ends the
+// reservation.
 func (g *Gate) acquireForPause(ctx context.Context, h *activePause) (commands []Part, open func(), err error) {
 	if err := g.lockWhen(ctx, func() bool { return g.pause == nil && g.busy == 0 }); err != nil {
 		return nil, nil, context.Cause(ctx)

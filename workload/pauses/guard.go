@@ -21,11 +21,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Command is the command-line argument that makes the ganglion binary run as the guard of a pause.
+// Command is the subcommand that runs the ganglion binary as the helper process that pauses and resumes copies.
 const Command = "pause-guard"
 
-// The first and the longest interval at which the guard polls processes that are stopping. It polls because the kernel's
-// own notification of "frozen 1" can come 10 ms late.
+// The first and the longest interval between checks whether all processes are paused. Polling is used because the kernel's
+// notification that a cgroup is frozen can come 10 ms late.
 const (
 	firstPollDelay = 50 * time.Microsecond
 	maxPollDelay   = time.Millisecond
@@ -37,10 +37,11 @@ var (
 	errResumed  = errors.New("another program has resumed the copy")
 )
 
-// RunGuard is the main function of a guard process, which pauses copies and resumes them in time. Standard input is a
-// socket on which it reads the Task and writes the replies. The pause ends when the agent closes its side, or dies.
+// RunGuard is the main function of the helper process that pauses copies. Standard input is a socket, on which it reads one
+// request from the agent and writes its replies. It resumes the copies when the agent closes the socket or dies, and at the
+// latest when the request's time limit expires.
 func RunGuard() error {
-	// Only SIGKILL may end a guard before it has resumed the copy.
+	// Ignore termination signals: if this process exited early, the copies would stay paused.
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGPIPE, syscall.SIGTSTP)
 	_ = priority.Raise() // fails for an unprivileged agent
 	var task Task
@@ -53,14 +54,15 @@ func RunGuard() error {
 	return nil
 }
 
-// guard pauses and resumes the processes of one Task.
+// guard is the state of the helper process. It pauses and resumes the processes of one request.
 type guard struct {
 	methods  []pauseMethod
 	pollFDs  []unix.PollFd // the agent's socket, and a pidfd of each copy's first process
 	deadline time.Time
 }
 
-// run pauses the task's processes, waits, and resumes them. It returns nil if the pause has held until the agent ended it.
+// run pauses the requested processes, waits, and resumes them. It returns nil only if they stayed paused until the agent
+// asked to resume them.
 func (g *guard) run(task Task, begun func(reply)) error {
 	for _, first := range append(task.Others, task.First) {
 		if err := g.watchExit(first); err != nil {
@@ -128,7 +130,7 @@ func (g *guard) watchExit(first Process) error {
 	return nil
 }
 
-// stopAll stops the processes of all parts, and returns when none runs.
+// stopAll pauses all requested processes, and polls until none of them is running.
 func (g *guard) stopAll() error {
 	for delay := time.Duration(0); ; delay = sleep.Doubled(delay, firstPollDelay, maxPollDelay) {
 		if err := g.wait(delay); err != nil {

@@ -16,12 +16,13 @@ import (
 // Copy is a driver's description of one copy that is to be paused.
 type Copy struct {
 	Gate *Gate
-	// Describe adds the copy's processes to the Task, which already lists the commands that run next to the copy. It is
-	// called while no start or stop is in progress.
+	// Describe adds the copy's own processes to the pause request. The request already lists any commands running in the
+	// copy, such as health checks. Describe is called while no start or stop is in progress.
 	Describe func(context.Context, *Task) error
 }
 
-// Pause implements workload.Pauser for both drivers. One guard process pauses all the copies.
+// Pause implements workload.Pauser for both drivers. It starts one helper process that pauses all the given copies, and that
+// resumes them within the time limit even if the agent dies.
 func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, start StartGuard, find func(workload.CopyID) (Copy, error)) (workload.Pause, error) {
 	copies, names := make([]Copy, len(ids)), make([]string, len(ids))
 	for i, id := range ids {
@@ -85,7 +86,8 @@ func (h *activePause) run(ctx context.Context, copies []Copy, limit time.Duratio
 	return err
 }
 
-// runTask pauses the task's processes until ctx ends. It starts a guard process only if there is any process to pause.
+// runTask keeps the requested processes paused until ctx ends. If there are none, it just waits, without starting the helper
+// process that normally does the pausing.
 func runTask(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
 	if task.First.Pid != 0 || slices.ContainsFunc(task.Parts, func(p Part) bool { return !p.isEmpty() }) {
 		return pauseWithGuard(ctx, start, task, begun)

@@ -69,7 +69,7 @@ func (s *stopper) scan() (found bool, err error) {
 		}
 	}
 
-	// Add the descendants and sessions of members, until no more are found.
+	// Add every process whose parent or session leader belongs to the copy. Repeat until no more are found.
 	for known := -1; known < len(s.members); {
 		known = len(s.members)
 		for pid, st := range fresh {
@@ -86,8 +86,8 @@ func (s *stopper) hasEnvMark(pid int) bool {
 	return err == nil && s.Mark != "" && slices.ContainsFunc(bytes.Split(env, []byte{0}), func(kv []byte) bool { return string(kv) == s.Mark })
 }
 
-// stop sends SIGSTOP to each running member whose parent has stopped, and reports whether all members are stopped. It
-// leaves alone a process that somebody else has stopped.
+// stop sends SIGSTOP to the next level of the copy's process tree: a child is signalled only once its parent has stopped.
+// Call it repeatedly until it reports that all processes are stopped. It skips processes that another program has stopped.
 func (s *stopper) stop() (bool, error) {
 	running := map[int]bool{}
 	for _, m := range s.members {

@@ -14,7 +14,7 @@ import (
 // Process identifies a process by pid and start time, so a reused pid is not mistaken for it. The zero value means no process.
 type Process struct {
 	Pid   int    `json:"pid"`
-	Start uint64 `json:"start"` // clock ticks since boot
+	Start uint64 `json:"start"` // start time of the process, in clock ticks since boot
 }
 
 func (p Process) isRunning() bool {
@@ -26,30 +26,32 @@ func (p Process) isRunning() bool {
 type Part struct {
 	// Group is the directory of the cgroup v2 that contains the processes.
 	Group string `json:"group,omitempty"`
-	// Leader and Mark identify the processes if Group is empty: the process Leader, every process with the entry Mark
-	// (NAME=value) in its environment, and all their descendants and session members.
+	// Leader and Mark identify the processes when there is no cgroup. Leader is the main process. Mark is an environment
+	// variable, as NAME=value; every process that has it is included. So are the descendants of all these processes, and the
+	// members of their sessions.
 	Leader Process `json:"leader,omitzero"`
 	Mark   string  `json:"mark,omitempty"`
-	// Keeper is the keeper process that supervises a singleton copy. It is not paused, although it is in the same cgroup or
-	// has the same environment mark.
+	// Keeper is the process that supervises a singleton copy and enforces its lease. It is never paused, even if the other
+	// fields match it.
 	Keeper Process `json:"keeper,omitzero"`
 }
 
-// Task tells the guard process what to pause, and for how long. After an upgrade the guard is newer than the agent, so
-// fields may only be added.
+// Task is the agent's request to the pause helper process: what to pause, and for how long at most. Fields may only be
+// added, never changed. The helper is started from the binary on disk, which after an upgrade is newer than the running
+// agent.
 type Task struct {
 	Limit time.Duration `json:"limit"`
-	// First is the copy's main process, if the copy is running. Its exit ends the pause, because the keeper process would
-	// block if it restarted the copy in a frozen cgroup.
+	// First is the copy's main process, if the copy is running. If it exits, the pause is aborted. Otherwise a singleton's
+	// supervisor would try to restart the copy in the frozen cgroup, and hang.
 	First Process `json:"first,omitzero"`
-	// Others lists the main processes of the other copies in the same pause.
+	// Others lists the main processes of the remaining copies, when several copies are paused together.
 	Others []Process `json:"others,omitempty"`
 	Parts  []Part    `json:"parts"`
 	// Records are the paths of empty files that exist during the pause, so that the next agent can resume the copies.
 	Records []string `json:"-"`
 }
 
-// add merges the task of one copy into t.
+// add merges the pause request for one more copy into this request.
 func (t *Task) add(one Task) {
 	t.Parts, t.Records = append(t.Parts, one.Parts...), append(t.Records, one.Records...)
 	if t.First.Pid == 0 {
@@ -68,8 +70,8 @@ func (t *Task) SetFirst(i workload.Instance) error {
 	return nil
 }
 
-// reply is a line of JSON from the guard. The first says that the pause has begun, the second that it has ended. A reply
-// with an error is always the last.
+// reply is a line of JSON from the pause helper process to the agent. The first reply reports that the copies are paused,
+// the second that they have been resumed. A reply with an error is always the last.
 type reply struct {
 	Err   string `json:"err,omitempty"`
 	Limit bool   `json:"limit,omitempty"` // the error is workload.ErrPauseLimit
@@ -104,9 +106,9 @@ func (r reply) err() error {
 	return nil
 }
 
-// pauseMethod is a way to pause the processes of a Part: the cgroup freezer or SIGSTOP.
+// pauseMethod is a way to pause a set of processes: the cgroup freezer or SIGSTOP.
 type pauseMethod interface {
-	// prepare does the slow work, while the processes still run.
+	// prepare finds the processes, or moves them to a child cgroup. It runs before they are paused, to keep the pause short.
 	prepare() error
 	// stop is called until it reports that no process runs.
 	stop() (stopped bool, err error)
@@ -114,7 +116,7 @@ type pauseMethod interface {
 	pids() ([]int, error)
 	// held reports whether all processes are still stopped.
 	held() bool
-	// release lets the processes run, and cleanUp undoes prepare.
+	// release resumes the processes. Call cleanUp afterwards, to move them back to their original cgroup if they were moved.
 	release()
 	cleanUp()
 }
@@ -126,7 +128,7 @@ func (p Part) newPauseMethod() pauseMethod {
 	return &stopper{Part: p}
 }
 
-// Resume resumes the processes of a Part, for when the guard process has failed to do so.
+// Resume resumes the processes directly. It is the fallback for when the helper process that paused them has died or hangs.
 func (p Part) Resume() {
 	if p.Group != "" {
 		f := freezer{Part: p, frozen: true}
@@ -140,7 +142,7 @@ func (p Part) Resume() {
 	s.release()
 }
 
-// isEmpty reports whether a Part has no process.
+// isEmpty reports whether the set contains no process.
 func (p Part) isEmpty() bool {
 	if p.Group != "" {
 		return !cgroupHasEvent(p.Group, "populated 1")

@@ -21,11 +21,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Adopt implements workload.Driver. It adopts a recorded process if boot id, pid and start time match. If that process is
-// gone, the agent may have died before it recorded a restart, so Adopt searches for the environment mark (NonceVar) that was
-// reserved for the next start. A copy whose records are lost, damaged or from an old backup is also adopted by its mark, if
-// it runs as its app's user. Other marked processes are orphans of ended copies; the copy's next start or EndLeftovers kills
-// them.
+// Adopt implements workload.Driver. It finds the copies that kept running while the agent was down. Normally the saved boot
+// id, pid and start time identify a copy's process. The saved state can be stale or lost, for example if the agent died just
+// after restarting a copy. Adopt then identifies the process by the nonce in its environment (NonceVar). A nonce that is not
+// on record counts only if the process runs as its app's user. Any other processes with a nonce are orphans; the copy's next
+// start or EndLeftovers kills them.
 func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	d.cg.killLeftoverChecks()
 
@@ -65,7 +65,7 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 // adoption is the state of one call of Adopt.
 type adoption struct {
 	d            *Driver
-	keepers      map[workload.CopyID]*keeper.Watch // connections to the keepers of adopted copies
+	keepers      map[workload.CopyID]*keeper.Watch // status connections to the processes that supervise adopted singleton copies
 	found        []markedProcess
 	byID         map[workload.CopyID]*handle
 	runs         map[workload.CopyID]runRecord
@@ -73,14 +73,16 @@ type adoption struct {
 	execDeadline time.Time // by this time every forked process has done its exec
 }
 
-// close ends the keeper watches that no handle has taken over, which happens if Adopt fails.
+// close closes the status connections to lease keeper processes that were not passed on to a handle. Some remain only if
+// Adopt has failed.
 func (a *adoption) close() {
 	for _, watch := range a.keepers {
 		watch.Close()
 	}
 }
 
-// adoptRecorded adopts the process in a copy's record, if it still runs, or else the restart that followed it.
+// adoptRecorded adopts the process whose pid was saved for the copy. If that process is gone, it looks for a successor that
+// the previous agent started but had no time to save.
 func (a *adoption) adoptRecorded(ctx context.Context, id workload.CopyID) error {
 	dir := a.d.dirs.recordDir(id)
 	r, err := readRunRecord(dir)
@@ -187,8 +189,8 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 	return true
 }
 
-// markWait is how long Adopt searches for a process that the previous agent may have just forked. The process's environment
-// mark (NonceVar) is visible only after its exec. The wait ends early if the copy's cgroup is empty.
+// markWait is how long Adopt searches for a process that the previous agent may have just forked. The nonce in the process's
+// environment (NonceVar) is visible only after its exec. The wait ends early if the copy's cgroup is empty.
 const markWait = 500 * time.Millisecond
 
 func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string) (m markedProcess, err error) {
@@ -252,7 +254,9 @@ func (a *adoption) installHandles() ([]workload.Handle, error) {
 			s.prep = p
 			if h.group.cg != nil && p.cg != nil && h.group.cg.Path == p.cg.Path {
 				h.group.cg.Close()
-				h.group.cg = p.cg // share one object, so that the handle and the next start both know of a kill
+				// Share one Cgroup value. It remembers whether the cgroup was killed, in which case the next start must
+				// recreate it.
+				h.group.cg = p.cg
 			}
 			if err := a.d.recordRun(p, a.runs[id]); err != nil {
 				a.d.log.Warn("adopted copy is not recorded", "copy", id.String(), "error", err)

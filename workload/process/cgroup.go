@@ -235,8 +235,8 @@ func (c *cgroups) recreateGroupAfterKill(p *preparedStart) error {
 	return nil
 }
 
-// recreateGroupAfterKeeper recreates the copy's cgroup, because the copy's previous keeper process may have killed or
-// replaced that cgroup.
+// recreateGroupAfterKeeper gives a singleton copy a fresh cgroup before a start. The driver's handle to the old one may be
+// stale, because the process that supervised the copy's previous run can kill or replace the cgroup.
 func (c *cgroups) recreateGroupAfterKeeper(p *preparedStart) error {
 	if p.cg == nil {
 		return nil

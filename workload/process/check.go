@@ -24,8 +24,8 @@ const (
 	checkKillTimeout = 5 * time.Second        // how long to wait for the end of a command that was killed after its timeout
 )
 
-// Exec implements workload.Driver. The command gets its own session, mark (see NonceVar) and, if available, cgroup, so
-// that it can be killed without the copy. The copy's limits do not apply to it.
+// Exec implements workload.Driver. The command gets its own session, its own NonceVar value and, if available, its own
+// cgroup. Killing the command therefore never affects the copy. The copy's resource limits do not apply to it.
 func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([]byte, error) {
 	p, err := d.prepareCheck(spec, argv)
 	if err != nil {

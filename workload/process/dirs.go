@@ -126,8 +126,9 @@ func isLink(root *os.Root, name string) bool {
 	return err == nil
 }
 
-// formerOwnerUIDs returns the uids whose files must be given to a copy's new user. If the copy ran an image before, its
-// directory belongs to root, and its STATE_DIR and volumes to the image's users.
+// formerOwnerUIDs returns the uids whose files must be chowned when a copy's user changes. That is normally just the owner
+// of the copy's directory. If that owner is root, the copy may have run as a container, with its data owned by users of the
+// image. The owners of STATE_DIR and the volumes are then included too.
 func formerOwnerUIDs(root *os.Root, own string, owner uint32, spec workload.Spec) []uint32 {
 	users, dirs := []uint32{owner}, []string{stateDir}
 	for _, v := range spec.Volumes {
@@ -180,8 +181,8 @@ func openDir(parent *os.File, name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// ensureStopped returns an error if the copy is running. Otherwise it kills the copy's orphans and drops its prepared
-// start. The caller holds the slot's lock.
+// ensureStopped returns an error if the copy is running. Otherwise it kills any leftover processes, and frees the resources
+// that were cached for a fast restart. The caller holds s.mu.
 func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.CopyID) error {
 	if s.live != nil && !s.live.gone.Load() {
 		return errors.New("the copy is running; stop it first")

@@ -35,7 +35,8 @@ type Config struct {
 	UIDs      UIDRange      // uids that a root agent assigns to new apps; default: see privateUIDs
 	Output    *output.Store // store for the copies' output; by default the driver opens one in Dir/output
 	NoCgroups bool          // make no cgroups; find a copy's processes by session and NonceVar
-	// Keeper is the command line of keeper.Run, which supervises a copy under a lease. If empty, no such copy can run.
+	// Keeper is the command line of the helper process that stops a singleton copy when its lease expires (keeper.Run). If
+	// it is empty, singletons cannot be started.
 	Keeper []string
 	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
 	Guard []string
@@ -44,7 +45,7 @@ type Config struct {
 	Collector []string
 	// InUse reports whether a running agent uses dir as its data_dir. Nil means that none does.
 	InUse  func(dir string) bool
-	Main   bool         // the agent is the host's main one; see secretfiles.Roots
+	Main   bool         // false for an additional agent on the same host; see secretfiles.Roots
 	Logger *slog.Logger // default: none
 }
 
@@ -74,7 +75,7 @@ type Driver struct {
 	cfg          Config
 	log          *slog.Logger
 	bootID       string
-	tag          string // hash of data_dir; part of the copies' environment marks and of cgroup names
+	tag          string // hash of data_dir; identifies this agent in cgroup names and NonceVar values
 	isRoot       bool   // the agent is root, so copies can get users of their own
 	oomProtected bool   // the agent is protected from the OOM killer, and copies must not inherit that
 	null         *os.File

@@ -102,8 +102,8 @@ func exitOf(ws syscall.WaitStatus) workload.Exit {
 	return workload.Exit{Known: true, Code: ws.ExitStatus()}
 }
 
-// signalGroup sends sig to the process group that a pidfd's process leads. The caller assumes that the leader has not
-// been reaped.
+// signalGroup sends a signal to a whole process group. The pidfd, pid and start time identify the group's leader. Call it
+// before the leader is reaped.
 func signalGroup(pidfd, pid int, start uint64, sig syscall.Signal) error {
 	err := unix.PidfdSendSignal(pidfd, sig, nil, unix.PIDFD_SIGNAL_PROCESS_GROUP)
 	if !errors.Is(err, unix.EINVAL) {

@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// processSet is all processes of one start of a copy. With a cgroup these are its members. Without one, /proc is scanned for
-// the session and process group of the living main process, for processes with this start's environment mark (NonceVar), and
-// for all their descendants. A process that was found once stays a member. A process escapes if it leaves the session, loses
-// its parents and wipes the mark between two scans; only a cgroup prevents that.
+// processSet tracks all processes of one run of a copy. With a cgroup, they are simply its members. Without one, they are
+// found by scanning /proc. The scan matches the main process's session and process group, the run's NonceVar in the
+// environment, and all descendants of a match. A process stays tracked once found. It can escape only if it hides from all
+// these tests before a scan sees it.
 type processSet struct {
 	cg      *program.Cgroup
 	leader  int

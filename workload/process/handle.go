@@ -33,11 +33,11 @@ type handle struct {
 	ended    chan struct{} // closed once the exit status is delivered, or the driver stops watching
 	driver   *Driver
 	isCheck  bool   // the process is a health check or an attached command
-	isKeeper bool   // the process is the copy's keeper (see package keeper)
-	cgroup   string // path of the copy's cgroup; set only for a keeper, which may recreate the cgroup
+	isKeeper bool   // the process is a singleton copy's supervisor (package keeper), not the copy itself
+	cgroup   string // path of a singleton copy's cgroup, which its supervising process may recreate
 
 	init      *container.Init // the container's init process, if this driver has started one
-	leaveGate func()          // removes a finished check or command from later pauses of the copy
+	leaveGate func()          // call when the command has ended, so that pausing the copy no longer includes it
 
 	mu       sync.Mutex
 	group    processSet // all processes of this start; mu guards group.tracked
@@ -95,8 +95,9 @@ func (h *handle) release() {
 	h.pidfd.Close()
 }
 
-// detachFromCgroup detaches the handle from the copy's cgroup, so that it cannot kill the next start. If a Stop is in progress,
-// it kills the remaining processes without waiting for the grace period.
+// detachFromCgroup makes this handle stop using the copy's cgroup. The restarted copy will reuse the cgroup, and must not be
+// killed through this old handle. If a Stop is in progress, the remaining processes are killed first, without waiting for
+// the grace period.
 func (h *handle) detachFromCgroup(ctx context.Context) error {
 	h.mu.Lock()
 	stopping := h.stopping && !h.retired
@@ -192,9 +193,9 @@ func (h *handle) explainOOM(e workload.Exit, pid int) workload.Exit {
 // orphanKillTimeout limits how long a restart waits for the remaining processes of the last start to end.
 const orphanKillTimeout = 500 * time.Millisecond
 
-// killRemaining kills the processes that remain after the main process has exited. With a cgroup that costs one read in the
-// usual case that none remains. Without one, searching /proc takes milliseconds, so it is deferred until after the restart.
-// The restarted processes are safe, because they have another environment mark (NonceVar).
+// killRemaining kills the processes that are left after the main process has exited. If the copy has a cgroup, this is cheap
+// and is done at once. Otherwise it needs a slow scan of /proc, which is postponed until after the restart. The scan spares
+// the restarted copy, because each run has its own NonceVar value.
 func (h *handle) killRemaining() {
 	if h.isKeeper {
 		h.killLeftoversOfKeeper()
@@ -202,7 +203,7 @@ func (h *handle) killRemaining() {
 	}
 	if h.group.cg == nil {
 		if h.isCheck {
-			return // checks are frequent, and the process group is gone: not worth a search
+			return // Health checks are too frequent to scan /proc for leftover processes after each one. The check's process group has already been killed.
 		}
 		h.driver.scheduleOrphanKill(h.mark)
 		return
@@ -333,7 +334,7 @@ func (h *handle) aliveLocked() (bool, error) {
 	return h.group.alive()
 }
 
-// killGroup kills the processes of this start until none runs.
+// killGroup kills all processes of this run of the copy, and repeats that until none is left.
 func (h *handle) killGroup(ctx context.Context) error {
 	return poll(ctx, func() (bool, error) {
 		h.mu.Lock()

@@ -20,11 +20,13 @@ import (
 type preparedContainer struct {
 	host  *container.Host
 	plan  *container.Plan
-	ready bool                 // the container's directories have been prepared
-	ns    *container.Namespace // mount namespace, reused by restarts; nil before the first start or with a keeper
+	ready bool // the container's directories have been prepared
+	// The container's mount namespace, reused across restarts. It is nil before the first start. It stays nil for a
+	// singleton, whose supervising process mounts its own.
+	ns *container.Namespace
 
 	secrets        string        // directory of the copy's secrets; empty if it has none
-	mountedSecrets fs.FileInfo   // secrets directory as mounted in ns, to detect that a stop has led to a new one
+	mountedSecrets fs.FileInfo   // identity of the mounted secrets directory, to detect that it was recreated
 	sources        []fs.FileInfo // the bind sources that ns has mounted
 }
 
@@ -102,7 +104,8 @@ func (p *preparedStart) forkCopy(d *Driver, l *launchRequest) error {
 	return d.fork(p.user.launcherKind(), l)
 }
 
-// forkBesideCopy starts a command next to the slot's copy. If the copy runs an image, the command enters its container.
+// forkBesideCopy starts an extra command for a copy, such as a health check. If the copy runs in a container, the command
+// runs in that container too.
 func (p *preparedStart) forkBesideCopy(d *Driver, s *copySlot, l *launchRequest) (err error) {
 	if p.image == nil {
 		return d.fork(p.user.launcherKind(), l)

@@ -39,12 +39,13 @@ type launchRequest struct {
 	done     chan struct{}
 }
 
-// headStart is how long the agent sleeps after a restart: about the time from a small program's exec to its first instruction.
+// headStart is how long the agent sleeps after it has restarted a copy, to leave the CPU to the new process. It is about the
+// time that a small program needs from exec to its first instruction.
 const headStart = 500 * time.Microsecond
 
-// yieldAfterRestart sleeps briefly after the exec of a restart. The agent's threads have a higher priority than the
-// copy, and their work after a start would take its core. On a busy host the copy would then wait for the time slice of
-// another process. The system call is raw so that the Go runtime keeps the processor and wakes no other thread.
+// yieldAfterRestart sleeps briefly, so that a copy that was just restarted gets to run. Otherwise the agent, which has a
+// higher priority, would preempt the copy with its own bookkeeping. On a busy host the copy would then wait a whole time
+// slice. The raw system call keeps the Go runtime from waking another agent thread meanwhile.
 func (l *launchRequest) yieldAfterRestart() {
 	if l.restart && l.err == nil {
 		wait := unix.NsecToTimespec(headStart.Nanoseconds())
@@ -52,7 +53,7 @@ func (l *launchRequest) yieldAfterRestart() {
 	}
 }
 
-// newLaunchRequest returns the request to fork and exec a copy, or a command next to it.
+// newLaunchRequest builds the request to fork and exec a copy's program, or an extra command such as a health check.
 func (p *preparedStart) newLaunchRequest(attr *syscall.ProcAttr, copyDir string) *launchRequest {
 	return &launchRequest{
 		path: p.path, argv: p.argv, attr: attr,
@@ -109,8 +110,8 @@ func (d *Driver) sendToLauncherThread(kind int, l *launchRequest) error {
 	}
 }
 
-// run forks and execs on the launcher thread. own is the thread's descriptor
-// table, or nil if it shares the agent's.
+// run forks and execs on the launcher thread. The argument is the thread's private descriptor table, or nil if it shares the
+// agent's.
 func (l *launchRequest) run(own *fdTable) {
 	if own != nil {
 		l.pid, l.err = own.forkExec(l.path, l.argv, l.attr)
@@ -167,8 +168,8 @@ func (d *Driver) launcherThread(kind int, reqs chan *launchRequest, ready chan e
 	}
 }
 
-// runLaunches runs l and the launches that are queued behind it. Only the last one yields the CPU afterwards, because
-// that would otherwise delay the next start.
+// runLaunches serves the given launch request and all that are queued behind it. It yields the CPU to the new process only
+// after the last one, so that no queued launch has to wait.
 func runLaunches(l *launchRequest, waiting <-chan *launchRequest, own *fdTable) {
 	for l != nil {
 		l.run(own)
@@ -185,8 +186,8 @@ func runLaunches(l *launchRequest, waiting <-chan *launchRequest, own *fdTable) 
 
 const oomScoreFile = "oom_score_adj"
 
-// inheritsOOMScore reports whether the agent is protected from the OOM killer, as
-// it is in its own unit. Copies must not inherit that.
+// inheritsOOMScore reports whether the agent has a negative oom_score_adj, which its systemd unit normally sets. Copies
+// inherit that protection from the OOM killer, so it must then be reset for them.
 func inheritsOOMScore() bool {
 	b, err := os.ReadFile("/proc/self/" + oomScoreFile)
 	return err == nil && len(b) > 0 && b[0] == '-'

@@ -21,11 +21,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// keeperSocket is the name of the socket of a copy's keeper, in the directory of the copy's records.
+// keeperSocket is the file name of the control socket of the process that supervises a singleton copy. It lies in the copy's
+// record directory.
 const keeperSocket = "keeper"
 
-// Timeouts for a new keeper to start, and for an adopted keeper to answer. They are long enough for an overloaded
-// machine, because killing a keeper also kills its copy.
+// Timeouts for the lease keeper, the process that supervises a singleton copy: one for a new process to start, and one for
+// an adopted process to answer. They are generous, because on a timeout the process is killed together with its copy.
 const (
 	keeperStartTimeout  = 10 * time.Second
 	keeperAnswerTimeout = 5 * time.Second
@@ -35,8 +36,8 @@ func (d *Driver) keeperClient(id workload.CopyID) *keeper.Client {
 	return keeper.NewClient(filepath.Join(d.dirs.recordDir(id), keeperSocket))
 }
 
-// leasedHandle is the handle of a copy that runs under a lease, supervised by a keeper. The process that the driver
-// records and watches is the keeper.
+// leasedHandle is the handle of a singleton copy, which may run only while it holds a lease. The copy's parent is a lease
+// keeper process, which enforces that. The driver records and watches that parent, not the copy itself.
 type leasedHandle struct {
 	*keeper.Handle
 	process *handle
@@ -52,7 +53,8 @@ func (l *leasedHandle) Stop(ctx context.Context, sig syscall.Signal, grace time.
 	return err
 }
 
-// keeperProcess implements keeper.Process for the handle of a keeper.
+// keeperProcess adapts a handle to the interface keeper.Process. The handle refers to the process that supervises a
+// singleton copy.
 type keeperProcess struct{ *handle }
 
 func (p keeperProcess) Ended() <-chan struct{} { return p.ended }
@@ -63,7 +65,8 @@ func (p keeperProcess) Released() bool {
 	return p.released && !p.dead
 }
 
-// End kills the keeper. The goroutine that watches it kills the rest of the copy.
+// End kills the process that supervises the singleton copy, and waits until the copy is gone too. The goroutine that watches
+// for that exit kills any processes that the copy has left.
 func (p keeperProcess) End(ctx context.Context) error {
 	_ = p.withPidfd(func(fd int) error { return unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0) })
 	select {
@@ -74,8 +77,8 @@ func (p keeperProcess) End(ctx context.Context) error {
 	}
 }
 
-// startUnderKeeper starts a copy that runs under a lease. It starts a keeper process, records that process, and asks it to start
-// the copy. The caller holds the slot's lock.
+// startUnderKeeper starts a singleton copy. It first launches and records a lease keeper, the process that will stop the
+// copy when its lease expires. It then asks that process to run the copy. The caller holds s.mu.
 func (d *Driver) startUnderKeeper(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
 	p := s.prep
 	if err := keeper.MayStart(*spec.Lease); err != nil {
@@ -119,7 +122,8 @@ func (d *Driver) startUnderKeeper(ctx context.Context, s *copySlot, spec workloa
 	return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 }
 
-// startKeeper starts and records a keeper that has no copy yet. The keeper exits by itself if no request comes.
+// startKeeper launches the process that will supervise a singleton copy, and saves its pid. The process waits for a request
+// to start the copy, and exits by itself if none comes.
 func (d *Driver) startKeeper(p *preparedStart, n int) (*handle, error) {
 	if len(d.cfg.Keeper) == 0 {
 		return nil, &workload.StartError{ID: p.spec.ID, Err: fmt.Errorf("a singleton needs a keeper: %w", workload.ErrNoHelpers)}
@@ -143,7 +147,7 @@ func (d *Driver) startKeeper(p *preparedStart, n int) (*handle, error) {
 		Files: []uintptr{orders.Fd(), p.out[0].Fd(), p.out[1].Fd()},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	}}
-	if p.image == nil { // with an image, the keeper does the mounting
+	if p.image == nil { // for a container, the lease keeper process sets up the mounts itself
 		l.volumes, l.binds, l.copyDir = p.spec.Volumes, p.spec.Binds, d.dirs.copyDir(p.spec.ID)
 	}
 	if err := d.fork(plain, l); err != nil {
@@ -181,7 +185,8 @@ func (p *preparedStart) cgroupPath() string {
 	return p.cg.Path
 }
 
-// keeperProgram returns the program for a keeper to run. Its environment has the fencing token of this start's lease.
+// keeperProgram describes the copy's program for the lease keeper process that will run it. It sets GANGLION_TOKEN in the
+// environment to the fencing token of the current lease.
 func (d *Driver) keeperProgram(p *preparedStart, spec workload.Spec, mark string) keeper.Program {
 	env := append([]string{NonceVar + "=" + mark}, p.env...)
 	for i, kv := range env {
@@ -201,7 +206,8 @@ func (d *Driver) keeperProgram(p *preparedStart, spec workload.Spec, mark string
 	return order
 }
 
-// followKeeper returns the handle of a copy, given the handle h of its keeper's process.
+// followKeeper returns the handle for a singleton copy. It starts a goroutine that updates the handle from the status
+// reports of the copy's supervising process.
 func (d *Driver) followKeeper(s *copySlot, h *handle, watch *keeper.Watch, st keeper.Status) workload.Handle {
 	l := &leasedHandle{process: h}
 	l.Handle = keeper.NewHandle(keeper.HandleConfig{
@@ -210,13 +216,13 @@ func (d *Driver) followKeeper(s *copySlot, h *handle, watch *keeper.Watch, st ke
 	}, st)
 	s.latest.Store(new(l.Instance()))
 	if !d.goUnlessClosed(l.Run) {
-		l.Run() // returns at once: the closed driver has released the keeper
+		l.Run() // the driver is closed, so this only closes the handle and returns at once
 	}
 	return l
 }
 
-// killLeftoversOfKeeper kills the remaining processes of a copy whose keeper has ended, without a timeout. These are all
-// processes in its cgroup or, without one, all with its mark (see NonceVar).
+// killLeftoversOfKeeper kills whatever is left of a singleton copy after its supervising process has exited. It kills the
+// copy's cgroup or, if there is no cgroup, every process with the copy's NonceVar value. It has no timeout.
 func (h *handle) killLeftoversOfKeeper() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -251,7 +257,8 @@ func killKeeperOrphans(ctx context.Context, path, mark string) error {
 	return (&processSet{cg: cg}).killAndWait(ctx)
 }
 
-// killOrphansOfDeadKeeper kills the orphans of a recorded keeper that has ended.
+// killOrphansOfDeadKeeper kills the leftover processes of a singleton copy whose supervising process died while the agent
+// was down. It does nothing for other copies.
 func (a *adoption) killOrphansOfDeadKeeper(ctx context.Context, id workload.CopyID, r runRecord) error {
 	s, err := readSpec(a.d.dirs.recordDir(id), r.Spec)
 	if err != nil || s.Spec.Lease == nil || r.Nonce == "" {
@@ -262,8 +269,9 @@ func (a *adoption) killOrphansOfDeadKeeper(ctx context.Context, id workload.Copy
 	return killKeeperOrphans(ctx, s.Cgroup, r.Nonce)
 }
 
-// adoptKeeper adopts a running keeper. A keeper that has no copy or does not answer is killed with all its processes,
-// because its lease cannot be extended.
+// adoptKeeper reconnects to the process that supervises a singleton copy, and reports whether it succeeded. If that process
+// does not answer or no longer runs a copy, the agent could not renew the copy's lease. It is then killed, along with all of
+// the copy's processes.
 func (a *adoption) adoptKeeper(id workload.CopyID, h *handle, s specRecord, r runRecord) bool {
 	h.isKeeper, h.cgroup = true, s.Cgroup
 	ctx, cancel := context.WithTimeout(context.Background(), keeperAnswerTimeout)

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// NonceVar is the environment variable that identifies every process of one start of a copy. Its value, the "mark", is
-// <tag of the data directory>-<random number>-<generation of the copy>. The mark of a check has markOfCheck in place of
-// the generation, and marks of older releases end after the random number.
+// NonceVar is the environment variable by which the driver recognizes the processes of a copy. Each start gets a new value,
+// the nonce, which child processes inherit. Its form is HASH-RANDOM-GENERATION, where HASH identifies the agent's data_dir.
+// For a health check the last part is "check". Older releases omit the last part.
 const NonceVar = "GANGLION_NONCE"
 
 const markOfCheck = "check"
@@ -23,7 +23,8 @@ func (d *Driver) newProcessMark(kind string) string {
 	return d.tag + "-" + hex.EncodeToString(b[:]) + "-" + kind
 }
 
-// parseProcessMark reports whether a mark (see NonceVar) belongs to a check, and returns the generation in it, or 0 if it has none.
+// parseProcessMark parses a value of NonceVar. It reports whether the value belongs to a health check, and returns the
+// copy's generation number, or 0 if the value has none.
 func parseProcessMark(mark string) (check bool, generation uint64) {
 	parts := strings.Split(mark, "-")
 	if len(parts) < 3 {
@@ -33,7 +34,8 @@ func parseProcessMark(mark string) (check bool, generation uint64) {
 	return parts[2] == markOfCheck, generation
 }
 
-// groupByMark groups processes by the start that they belong to, in the order in which they were found.
+// groupByMark groups processes by their NonceVar value, so that each group is one run of a copy. The groups keep the order
+// of the input.
 func groupByMark(found []markedProcess) (groups [][]markedProcess) {
 	for _, m := range found {
 		i := slices.IndexFunc(groups, func(g []markedProcess) bool { return g[0].nonce == m.nonce })

@@ -47,7 +47,8 @@ func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
 	}}, nil
 }
 
-// processesToPause describes the processes of a copy or a command for a pause.
+// processesToPause returns how the pause helper can find this handle's processes: by cgroup if there is one, and otherwise
+// by pid and environment variable.
 func (h *handle) processesToPause() pauses.Part {
 	mark := NonceVar + "=" + h.mark
 	switch {
@@ -65,8 +66,9 @@ func (h *handle) process() pauses.Process {
 	return pauses.Process{Pid: h.inst.Pid, Start: h.inst.StartTime}
 }
 
-// startPauseGuard implements pauses.StartGuard. The guard process can stay in the agent's cgroup. If that cgroup is killed,
-// no copy is left paused, because the copies' cgroups lie below it and are killed too.
+// startPauseGuard starts the helper process that pauses and resumes copies; it implements pauses.StartGuard. The helper runs
+// in the agent's own cgroup. Killing that cgroup cannot leave copies paused, because their cgroups are nested in it and die
+// too.
 func (d *Driver) startPauseGuard(_ context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
@@ -94,8 +96,8 @@ func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	return s.gate.Interrupt(why)
 }
 
-// resumeIfLeftPaused resumes an adopted copy that stayed paused because the pause's guard process was killed together with
-// the last agent.
+// resumeIfLeftPaused resumes an adopted copy that the previous agent paused and never resumed. That happens if both the
+// agent and its pause helper process were killed.
 func (h *handle) resumeIfLeftPaused(cgroup string) {
 	if os.Remove(filepath.Join(h.driver.dirs.recordDir(h.inst.Spec.ID), pausedFile)) == nil {
 		pauses.Part{Group: cgroup, Mark: NonceVar + "=" + h.mark, Leader: h.process()}.Resume()

@@ -33,8 +33,8 @@ type preparedStart struct {
 	user         *account
 	out          [2]*os.File
 	run          *os.File // open run file, which records the copy's latest start
-	hash         string   // hash in the name of the file that stores the spec
-	nextMark     string   // NonceVar value already recorded for the next start; empty if there is none
+	hash         string   // hash of the spec, which is saved in the file spec-HASH
+	nextMark     string   // unique ID for the next run's environment, already saved; empty if not yet chosen
 	neverStarted bool     // this spec was not started yet, so older spec files are still kept
 	cg           *program.Cgroup
 	v1ProcsFiles []string // cgroup.procs files of the v1 cgroups that the copy joins after its start
@@ -228,7 +228,8 @@ func (d *Driver) cleanUpEarlierStarts(ctx context.Context, s *copySlot) error {
 	return nil
 }
 
-// replacePreparedStart replaces the slot's prepared start. This slow path runs at the first start of a spec in this agent process.
+// replacePreparedStart sets up the directories, output files and cgroup for a spec, and caches them for fast restarts in
+// place of the previous ones. This slow path runs when the agent process first starts the spec.
 func (d *Driver) replacePreparedStart(ctx context.Context, s *copySlot, spec workload.Spec) error {
 	if s.prep == nil && s.live == nil {
 		if err := d.refuseIfRunningUnadopted(spec.ID); err != nil {
@@ -305,9 +306,9 @@ func (d *Driver) start(p *preparedStart, n int) (*handle, error) {
 	return h, nil
 }
 
-// recordRun writes r to the copy's run file, with a new environment mark (NonceVar) for the next start. It does nothing if
-// such a mark is already recorded. A disk that refuses writes does not prevent the start, because the next agent process can
-// find the copy by its mark.
+// recordRun saves the run record, together with a fresh NonceVar value for the copy's next start. It does nothing if an
+// unused value has already been saved. A full or read-only disk causes only a warning: even without the record, a later
+// agent can find the copy by searching process environments for NonceVar.
 func (d *Driver) recordRun(p *preparedStart, r runRecord) error {
 	if p.nextMark != "" {
 		return nil

@@ -19,7 +19,8 @@ func processAge(startTicks uint64) time.Duration {
 	return max(0, bootclock.Now()-time.Duration(startTicks)*(time.Second/userHZ))
 }
 
-// markedProcess is a process that has NonceVar in its environment, and so belongs to a copy or a check.
+// markedProcess is a process that a scan of /proc has found to have NonceVar in its environment. So it belongs to a copy or
+// a health check.
 type markedProcess struct {
 	pid   int
 	nonce string
@@ -28,15 +29,17 @@ type markedProcess struct {
 
 func (m markedProcess) getenv(name string) string { return environValue(m.env, name) }
 
-// findMarkedProcesses returns the processes whose mark (see NonceVar) begins with prefix. It reads every readable environment,
-// which takes milliseconds, so it must not be called between an exit and the restart.
+// findMarkedProcesses returns the processes whose environment has a NonceVar value with the given prefix. It scans all of
+// /proc, which takes milliseconds. Do not call it while a crashed copy waits to be restarted, because that would add to the
+// downtime.
 func findMarkedProcesses(prefix string) ([]markedProcess, error) {
 	found, _, err := scanMarkedProcesses(prefix)
 	return found, err
 }
 
-// scanMarkedProcesses returns the processes whose mark begins with prefix, and the start times of processes whose environment was
-// unreadable. A process that is exiting, or stuck in an exec, shows no mark even if it has one.
+// scanMarkedProcesses returns the processes whose environment has a NonceVar value with the given prefix. The environment
+// cannot be read while a process is exiting or in the middle of an exec. Such processes are returned separately, as a map
+// from pid to start time.
 func scanMarkedProcesses(prefix string) (found []markedProcess, unreadable map[int]uint64, err error) {
 	pids, err := program.Pids()
 	if err != nil {

@@ -38,9 +38,9 @@ const recordFormat = 1
 // killed. The record need not survive a reboot: no copy runs then, and the boot id shows that.
 const runBytes = 1024
 
-// runRecord describes the last start of a copy. It also stores in advance the environment mark (NonceVar) of the next start,
-// so that a restart needs no disk write between the exit and the exec, where a busy disk could delay it. If the recorded
-// process is gone, Adopt searches for a restarted process with that mark.
+// runRecord is the on-disk record of a copy's latest process. It also holds the NonceVar value that the next process will
+// get. Saving that in advance keeps slow disk writes from delaying a restart. If the recorded process is gone, Adopt uses
+// the value to find its successor.
 type runRecord struct {
 	Boot      string    `json:"boot"`
 	Spec      string    `json:"spec,omitempty"` // hash of the spec file
@@ -52,8 +52,8 @@ type runRecord struct {
 	Next      nextStart `json:"next,omitzero"`
 }
 
-// nextStart has the spec hash and the environment mark that a copy's next restart will use. It is zero if the copy was
-// stopped.
+// nextStart is saved ahead of a copy's next restart, so that a later agent can recognize the new process. It holds the
+// spec's hash and the NonceVar value that the process will have. It is zero if the copy was stopped.
 type nextStart struct {
 	Spec  string `json:"spec"`
 	Nonce string `json:"nonce"`

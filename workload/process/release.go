@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Release implements workload.Releaser. It closes the files of the prepared start and of the output, and removes the
-// cgroup and the container's scratch files. It keeps the last handle, which spares the next start a search for
-// processes.
+// Release implements workload.Releaser. It frees the resources of a copy that has exited: open files, the cgroup and the
+// container's scratch files. It keeps the copy's last handle as proof of the exit, so that the next start need not scan
+// /proc for a running instance.
 func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	s, err := d.slot(id)
 	if err != nil {

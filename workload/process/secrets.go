@@ -12,8 +12,8 @@ import (
 // SecretFiles implements workload.SecretsDriver.
 func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
 
-// secretOwners implements secretfiles.Users. An app keeps its private user, so nothing has to
-// be reserved.
+// secretOwners decides which user owns a copy's secret files; it implements secretfiles.Users. This driver assigns uids to
+// apps permanently, so Reserve only looks the uid up and Release does nothing.
 type secretOwners struct{ dirs workload.Dirs }
 
 func (o secretOwners) Reserve(_ context.Context, spec workload.Spec) (uid, gid int, err error) {

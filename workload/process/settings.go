@@ -19,8 +19,9 @@ import (
 
 // resolveCommand finds the program of p's command, and sets p.path and p.argv.
 //
-// Resource limits belong to a process and not to a thread, and programs read them as they start. So if the copy needs
-// limits, prlimit(1) sets them and then execs the program.
+// If the copy needs rlimits, the command is wrapped in prlimit(1), which sets them and then execs the program. Setting them
+// before the fork would change the agent's own limits. Setting them after the exec would be too late, because programs read
+// them at startup.
 func (p *preparedStart) resolveCommand(own string) (err error) {
 	spec := p.spec
 	if p.path, err = program.Resolve(spec, spec.Command[0], own); err != nil {

@@ -14,9 +14,9 @@ import (
 // sweepDelay postpones the search for orphans, so that it does not slow down the restart.
 const sweepDelay = 250 * time.Millisecond
 
-// scheduleOrphanKill schedules the kill of all processes that have the environment mark (NonceVar) of an ended start. Marks
-// are batched into one search of /proc, however fast copies crash. If the driver is closed first, the next agent process
-// finds the processes in Adopt.
+// scheduleOrphanKill arranges to kill the processes that an exited copy has left behind. They are recognized by the given
+// NonceVar value in their environment. Requests are batched into one scan of /proc, however fast copies crash. If the driver
+// is closed first, the next agent finds the processes in Adopt.
 func (d *Driver) scheduleOrphanKill(mark string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,8 +49,8 @@ func (d *Driver) killOrphansAfterDelay() {
 	}
 }
 
-// killOrphans kills all processes with one of the marks, and waits until they have
-// exited. It is for copies without a cgroup.
+// killOrphans kills every process whose environment has one of the given NonceVar values, and waits until they have exited.
+// It is used for copies without a cgroup.
 func killOrphans(ctx context.Context, marks []string) error {
 	if len(marks) == 0 {
 		return nil
@@ -63,11 +63,13 @@ func killOrphans(ctx context.Context, marks []string) error {
 // not the copy's, and one may hang in disk I/O for ever.
 const unreadableTimeout = 5 * time.Second
 
-// orphanSearch finds the orphaned processes of copies by a mark in their environment. The environment of an exiting
-// process is unreadable, but the process still holds files, locks and ports. So the search waits for the processes that
-// it killed, and for those that were unreadable in the first scan or in a scan after a kill.
+// orphanSearch finds and kills the leftover processes of copies, by scanning /proc repeatedly for their NonceVar values. An
+// exiting process has no readable environment, but still holds files, locks and ports. So the search also waits for
+// unreadable processes, in case they are orphans. Once a scan finds no orphan, no more can be forked, and newly unreadable
+// processes are ignored.
 type orphanSearch struct {
-	marks       []string // NonceVar values to kill; their data_dir tag may be outdated after a move
+	// NonceVar values of the processes to kill. They may have another prefix than this driver uses, if data_dir was moved.
+	marks       []string
 	begun       time.Time
 	mayHaveMore bool           // there may be orphans that no scan has seen
 	killed      map[int]uint64 // start times of killed processes that have not exited yet, by pid

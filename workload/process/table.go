@@ -15,13 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fdTable is a descriptor table that a launcher thread has to itself. A fork copies the table of its thread, and the
-// exec closes the descriptors that the program does not get. With a nearly empty table, that costs the same however many
-// descriptors the agent has.
+// fdTable is the private file descriptor table of a thread that starts copies. A fork duplicates the calling thread's table,
+// and the exec then closes most of it. Keeping this table nearly empty makes both steps fast, however many files the agent
+// has open.
 //
-// A descriptor number means something else on such a thread than in all the rest
-// of the process. So nothing may run there that uses descriptors opened elsewhere
-// or passes its own to other threads: no os.File, no log.
+// On a thread with a private table, descriptor numbers refer to different files than in the rest of the process. Code on
+// that thread must therefore not share descriptors with other threads. This rules out os.File and logging.
 type fdTable struct {
 	agent int // pidfd of the agent's process, for fetching descriptors with pidfd_getfd
 }
@@ -107,8 +106,8 @@ func pollerDescriptors() ([]int, error) {
 	return fds, nil
 }
 
-// checkCanFetchFDs checks that descriptors can be fetched from another table of this
-// process.
+// checkCanFetchFDs checks that pidfd_getfd(2) works. A thread with a private descriptor table needs it to copy descriptors
+// from the process's main table.
 func checkCanFetchFDs() error {
 	agent, err := unix.PidfdOpen(os.Getpid(), 0)
 	if err != nil {
@@ -122,8 +121,9 @@ func checkCanFetchFDs() error {
 	return err
 }
 
-// forkExec calls syscall.ForkExec on the launcher thread. The descriptors in attr are numbers of the agent's table;
-// forkExec fetches them as close-on-exec duplicates, and closes those afterwards.
+// forkExec is syscall.ForkExec for a thread with a private descriptor table. The descriptors in attr were opened on other
+// threads, and are not valid on this one. So it duplicates them with pidfd_getfd(2) first, and closes the duplicates
+// afterwards.
 func (t *fdTable) forkExec(path string, argv []string, attr *syscall.ProcAttr) (int, error) {
 	own, sys := *attr, *attr.Sys
 	own.Sys, own.Files = &sys, make([]uintptr, 0, len(attr.Files))

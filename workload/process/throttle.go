@@ -70,8 +70,8 @@ func (c *cgroups) throttleMemory(p *preparedStart, limit int64) error {
 	return nil
 }
 
-// throttleCPU limits a copy to the lower of limit and its own CPU limit; 0 ends the throttle. The caller holds the
-// slot's lock.
+// throttleCPU caps a copy's CPU at the given limit, or at its declared limit if that is lower. A limit of 0 ends the
+// throttling. The caller holds s.mu.
 func (c *cgroups) throttleCPU(s *copySlot, limit float64) error {
 	own := s.prep.spec.CPU
 	quota := "max"
@@ -133,7 +133,7 @@ func (c *cgroups) throttleV1(s *copySlot, quota string) error {
 	return errors.New("the copy starts processes faster than they can be throttled")
 }
 
-// processes returns the pids of the copy. It is called with the slot's lock held.
+// processes returns the pids of the copy. The caller holds the copy's mutex.
 func (s *copySlot) processes() (map[int]bool, error) {
 	if s.prep.cg != nil {
 		return pidsInCgroup(s.prep.cg.Path)

@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// adoptUnrecorded adopts a copy whose records are lost or outdated, given the processes of one start. If it cannot, it
-// notes these processes as orphans.
+// adoptUnrecorded tries to adopt a running copy whose records are lost or outdated. It is given the copy's processes, which
+// all have the same NonceVar value. If it cannot adopt them, it lists them as orphans to be killed.
 func (a *adoption) adoptUnrecorded(group []markedProcess) {
 	mark := group[0].nonce
 	i := slices.IndexFunc(group, func(m markedProcess) bool { _, ok := m.copyID(); return ok })
@@ -36,14 +36,15 @@ func (a *adoption) adoptUnrecorded(group []markedProcess) {
 	a.orphans[id] = append(a.orphans[id], mark)
 }
 
-// copyID returns the copy that the process's environment names. The environment of a keeper names none.
+// copyID reads the copy's ID from GANGLION_APP and GANGLION_COPY in the process's environment. It returns false if they are
+// missing, as in the helper process that supervises a singleton.
 func (m markedProcess) copyID() (workload.CopyID, bool) {
 	n, err := strconv.Atoi(m.getenv("GANGLION_COPY"))
 	id := workload.CopyID{App: m.getenv("GANGLION_APP"), N: n}
 	return id, err == nil && id.Valid()
 }
 
-// isAdopted reports whether the start with this mark (see NonceVar) has already been adopted.
+// isAdopted reports whether a process with this NonceVar value in its environment has already been adopted.
 func (a *adoption) isAdopted(mark string) bool {
 	for _, h := range a.byID {
 		if h.mark == mark {
@@ -53,8 +54,8 @@ func (a *adoption) isAdopted(mark string) bool {
 	return false
 }
 
-// isNewerThanRecord reports whether a start is later than all recorded starts of its copy. A
-// recorded start that was not adopted has ended, and its processes are orphans.
+// isNewerThanRecord reports whether a process found in /proc is more recent than what the copy's saved records describe.
+// Only then can it be the copy's current process. Otherwise it is an orphan from a run that has ended.
 func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64) bool {
 	check, generation := parseProcessMark(mark)
 	if check {
@@ -74,16 +75,16 @@ func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64
 		return err != nil
 	}
 	if generation == 0 {
-		return false // it may be a health check: older releases mark checks and copies alike
+		return false // nonce from an older release, which could just as well belong to a health check
 	}
 	// Start times have a resolution of 10 ms, so two starts can have the same time. The generation then decides.
 	_, recorded := parseProcessMark(r.Nonce)
 	return start > r.StartTime || start == r.StartTime && generation > recorded
 }
 
-// adoptMarkedProcess adopts a copy that has no valid record. The parameter first is the process to watch. The parameter
-// named is a process whose environment identifies the copy and supplies its details. For a singleton they differ, because
-// the watched process is the keeper.
+// adoptMarkedProcess adopts a copy that has no valid record. The driver will watch rootProc for its exit. The copy's details
+// are read from the environment of appProc. Normally both are the same process; for a singleton, rootProc is the copy's
+// supervising parent.
 func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedProcess, start uint64) bool {
 	s, rebuilt := a.d.findOrRebuildSpec(id, named)
 	_, plain := first.copyID()
@@ -91,7 +92,7 @@ func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedPro
 	case plain:
 		s.Spec.Lease = nil
 	case s.Spec.Lease == nil:
-		s.Spec.Lease = &workload.Lease{} // a placeholder: the keeper process has the real lease
+		s.Spec.Lease = &workload.Lease{} // placeholder; the copy's supervising process will report the real lease
 	}
 
 	if named.runsInContainer(a.d) {
@@ -117,7 +118,8 @@ func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedPro
 	return true
 }
 
-// findOrRebuildSpec finds the spec of a marked process, or rebuilds it from the process.
+// findOrRebuildSpec returns the saved spec for the app version that a process is running. If none is saved, it reconstructs
+// one from the process's environment and command line.
 func (d *Driver) findOrRebuildSpec(id workload.CopyID, m markedProcess) (s specRecord, rebuilt bool) {
 	version := m.getenv("GANGLION_VERSION")
 	_, generation := parseProcessMark(m.nonce)
@@ -141,8 +143,9 @@ func (d *Driver) findOrRebuildSpec(id workload.CopyID, m markedProcess) (s specR
 	return s, true
 }
 
-// runsAsCopyUser reports whether a process runs as the user of its copy, so that no app can pass off its own process as
-// another app's copy. If the spec was rebuilt, runsAsCopyUser also sets its User.
+// runsAsCopyUser reports whether a process runs as the user that its copy should have. This keeps an app from posing as
+// another app's copy. A spec that was reconstructed from /proc names no user, so a regular host account is then accepted and
+// stored in spec.User.
 func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, rebuilt bool) bool {
 	uid, err := program.Owner(pid)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // account is the user that a copy runs as; nil is the agent's own user.
 type account struct {
 	uid, gid uint32
-	groups   []uint32 // supplementary groups; nil inherits the launcher thread's empty list
+	groups   []uint32 // supplementary groups; nil skips setgroups, as ConfineThread has dropped them all
 }
 
 func (a *account) credential() *syscall.Credential {

@@ -60,8 +60,8 @@ func (e *volumeError) Unwrap() error { return e.err }
 func mountVolumesAndBinds(copyDir string, volumes []workload.Volume, binds []workload.Bind) error {
 	err := unix.Unshare(unix.CLONE_NEWNS)
 	if err == nil {
-		// Later mounts of the host appear in this namespace, but not the other way
-		// round.
+		// Make mount propagation one-way. File systems that the host mounts later become visible to the copy, but the copy's
+		// mounts stay private.
 		err = unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, "")
 	}
 	if err != nil {

@@ -120,7 +120,7 @@ func moveMount(mount int, openTarget func() (int, error)) error {
 	return os.NewSyscallError("move_mount", unix.MoveMount(mount, "", target, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH))
 }
 
-// hide covers a directory with an empty one, if it exists.
+// hide mounts an empty read-only tmpfs over a subdirectory of the mount. A missing subdirectory is not an error.
 func (m *Mount) hide(dir string) error {
 	tmpfs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
@@ -214,8 +214,8 @@ func MakeDir(path string) error {
 	return err
 }
 
-// OpenToFill opens the source directory of a bind mount whose Fill field is set. unowned reports that no copy has taken
-// ownership of the directory yet: it still belongs to root and has mode 0755.
+// OpenToFill opens the source directory of a bind mount, so that it can be prepared for its first use. It also reports
+// whether the directory is still as it was created: owned by root, with mode 0755.
 func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	source, err := OpenBind(b)
 	if err != nil {
@@ -230,8 +230,9 @@ func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	return os.NewFile(uintptr(fd), b.OnHost()), unix.Fstat(fd, &st) == nil && st.Uid == 0 && st.Mode&0o7777 == 0o755, nil
 }
 
-// ClaimBinds makes spec.User the owner of the writable bind directories that have Fill set and that no copy has claimed
-// yet. It is for copies without an image.
+// ClaimBinds chowns newly created bind mount directories to the copy's user, so that the copy can write to them. It affects
+// only writable binds with the Fill option whose directory is still owned by root with mode 0755. It is for copies that do
+// not run in a container.
 func ClaimBinds(spec workload.Spec) error {
 	for _, b := range spec.Binds {
 		if !b.Fill || b.ReadOnly || spec.User == "" {

@@ -15,9 +15,9 @@ import (
 
 // Cgroup is an open cgroup v2, in which processes can be started and killed.
 //
-// A cgroup can be killed only once, and then its directory has to be recreated. Since Linux 6.14 (tried on 6.18), a process
-// that CLONE_INTO_CGROUP starts in a cgroup whose cgroup.kill was ever written is killed at once. The cause is that the
-// kernel compares the kill counts of the target cgroup and of the parent process's cgroup.
+// After a write to cgroup.kill, the cgroup must be recreated before it is used again. Otherwise, since Linux 6.14 (seen on
+// 6.18), any process started in it with CLONE_INTO_CGROUP is killed at once. The reason is that the kernel compares the
+// cgroup's kill counter with that of the forking process's cgroup.
 type Cgroup struct {
 	Path   string
 	Dir    *os.File // the cgroup's open directory, for starting processes in the cgroup
@@ -104,7 +104,9 @@ func (g *Cgroup) Remove() {
 
 // Populated reports whether the cgroup has any process. It costs one read.
 func (g *Cgroup) Populated() bool {
-	const first = "populated 1" // the file's first line; a full buffer saves a second read
+	// This is the first line of cgroup.events. Read exactly that many bytes, because ReadAt would make a second system call
+	// to fill a larger buffer.
+	const first = "populated 1"
 	var buf [len(first)]byte
 	n, _ := g.events.ReadAt(buf[:], 0)
 	return string(buf[:n]) == first

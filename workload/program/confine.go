@@ -34,7 +34,8 @@ func Granted(s workload.Settings) workload.Settings {
 	return s
 }
 
-// AmbientCaps returns the capabilities that a child of the confined thread is started with.
+// AmbientCaps returns the ambient capabilities to give a child process: CAP_NET_BIND_SERVICE if a non-root copy may bind low
+// ports, and otherwise none.
 func (c Confinement) AmbientCaps() []uintptr {
 	if c.Plain || !c.Settings.LowPorts {
 		return nil
@@ -56,7 +57,7 @@ func ConfineThread(c Confinement) (warn, err error) {
 		warn = fmt.Errorf("copies keep the agent's umask: %w", e)
 	}
 
-	// Children of a real-time or favoured agent start at ordinary priority.
+	// Start children at normal priority, even if the agent has real-time scheduling or a negative nice value.
 	if attr, e := unix.SchedGetAttr(0, 0); e == nil && !c.KeepClass {
 		attr.Flags |= unix.SCHED_FLAG_RESET_ON_FORK
 		_ = unix.SchedSetAttr(0, attr, 0)
@@ -68,7 +69,8 @@ func ConfineThread(c Confinement) (warn, err error) {
 		return warn, nil
 	}
 	if c.Privileged && !c.KeepGroups {
-		// The raw system call affects only this thread. Copies with a private user then need no setgroups at each start.
+		// Drop the supplementary groups once, so that children inherit none and need no setgroups call of their own. The raw
+		// system call changes only this thread; syscall.Setgroups would change all threads.
 		if _, _, errno := unix.RawSyscall(unix.SYS_SETGROUPS, 0, 0, 0); errno != 0 {
 			return warn, errno
 		}
@@ -110,9 +112,9 @@ func dropBoundingSet(keep []uintptr) error {
 	return nil
 }
 
-// OwnThread runs f on a dedicated thread that ends with f. It is not the main
-// thread, which cannot end, and whose confinement and descriptors /proc/PID would
-// show as the agent's.
+// OwnThread runs f on an OS thread that is discarded afterwards, so f may change the thread's state for good. Call it in a
+// new goroutine. The main thread is never used: it cannot be discarded, and /proc/PID reports its state as that of the whole
+// process.
 func OwnThread(f func()) {
 	runtime.LockOSThread()
 	if unix.Gettid() != unix.Getpid() {

@@ -44,9 +44,9 @@ func ReadEnviron(pid int) (env []byte, err error) {
 	}
 }
 
-// MidExec reports whether a process's environment was read as empty only because the process was in the middle of an exec.
-// It is false for zombies, exiting processes and kernel threads, and for an environment that really is empty. An environment
-// that the kernel is still writing is recognised by Stat.CodeStart, which stays 0 until later in the exec.
+// MidExec is for a process whose environment was just read as empty. It reports whether an exec in progress was the cause,
+// so that a retry makes sense. It is false for zombies, exiting processes, kernel threads and truly empty environments. One
+// sign of an unfinished exec is a code address of 0 in /proc/PID/stat.
 func MidExec(pid int) bool {
 	if !hasExeLink(pid) {
 		return false

@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WorkDir returns the working directory of a copy. An absolute spec.Dir is used as it is. Otherwise spec.Dir is relative to
-// the app's package or, without a package, to the copy's directory, which is passed as own.
+// WorkDir returns the working directory of a copy. A relative spec.Dir is resolved against the app's unpacked package, or
+// against copyDir if the app has no package.
 func WorkDir(spec workload.Spec, own string) string {
 	home := spec.Package
 	if home == "" {

@@ -19,9 +19,9 @@ func OwnerIn(root *os.Root, name string) (uid uint32, ok bool) {
 	return info.Sys().(*syscall.Stat_t).Uid, true
 }
 
-// HandOver recursively changes the owner of the file or directory name to uid and gid, but only for files whose owner is
-// listed in former. It follows no symlink. A directory is changed after its content, so the owner of the top directory shows
-// whether the work is done.
+// HandOver recursively changes the owner of a file or directory, but only for files that belong to one of oldUIDs. It
+// follows no symlink. A directory is changed after its content, so the owner of the top directory shows whether the work is
+// done.
 func HandOver(root *os.Root, name string, uid, gid uint32, former ...uint32) error {
 	info, err := root.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -13,15 +13,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Home has the expected paths of a copy's files.
+// Home lists where a copy's state and output belong under the agent's current data_dir. It is used to detect processes that
+// still use an old location.
 type Home struct {
 	DataDir string // the agent's data_dir
 	State   string // the copy's state directory, which it gets as STATE_DIR
 	Output  string // the directory with its output files and pipes: DataDir/output/<app>/<n>
 }
 
-// Displaced explains why a copy's process writes to other paths than the expected ones, after data_dir was moved or
-// replaced by a backup. It returns "" if the process uses the expected paths, or has redirected its output itself.
+// Displaced checks whether a copy's process still writes to old paths, because data_dir was moved or replaced by a backup.
+// It returns a description of the mismatch, or "" if there is none. Output that the process has redirected itself is not a
+// mismatch.
 func (h Home) Displaced(pid int) string {
 	proc := "/proc/" + strconv.Itoa(pid)
 	env, _ := ReadEnviron(pid)
@@ -44,8 +46,8 @@ func (h Home) Displaced(pid int) string {
 	return ""
 }
 
-// OpenedBy returns the data_dir of the agent that opened the output of a process, empty if
-// the process has redirected it.
+// OpenedBy returns the data_dir that contains the log file or pipe to which the process's stdout points. This identifies the
+// agent that started the process. The result is empty if stdout points elsewhere.
 func (h Home) OpenedBy(pid int) string {
 	return h.dataDirOf(descriptorPath("/proc/" + strconv.Itoa(pid) + "/fd/1"))
 }
@@ -76,8 +78,9 @@ func SameFile(a, b string) bool {
 	return err1 == nil && err2 == nil && os.SameFile(x, y)
 }
 
-// Twin reports whether a process belongs to another agent, although it seems to be a copy of the agent whose data_dir is
-// dir. That happens if the other agent runs in a container on this host and uses the same data_dir path.
+// Twin reports whether a process belongs to a different agent that uses the same data_dir path. That can happen when the
+// other agent runs in a container on this host. It shows in a different PID namespace, or in a different directory at that
+// path.
 func Twin(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	own, _ := os.Readlink("/proc/self/ns/pid")

@@ -12,8 +12,8 @@ import (
 // Login is the user of a copy, as HOME, USER and LOGNAME show it.
 type Login struct{ Name, Home string }
 
-// LoginOf returns the name and home directory of the host's user with the given name or uid. If name is empty or unknown, it
-// returns the app's private user. That user's home is the copy's directory, which is passed as own.
+// LoginOf looks up a user of the host by name or uid, and returns its name and home directory. If the name is empty or
+// unknown, it returns the user that ganglion generates for the app, such as gl-web, with copyDir as home.
 func LoginOf(name string, id workload.CopyID, own string) Login {
 	if name != "" {
 		if u, err := LookupUser(name); err == nil {
@@ -50,5 +50,5 @@ func PrivateUser(app string) string {
 		return name
 	}
 	sum := sha256.Sum256([]byte(app))
-	return "gl_" + hex.EncodeToString(sum[:12]) // the underscore avoids collisions, because no app's name has one
+	return "gl_" + hex.EncodeToString(sum[:12]) // the prefix gl_ keeps hashed names distinct from the gl-APP names above
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// MoveDir durably renames a directory to a path that does not exist yet. If the source path is empty, it only flushes the
-// parents of the destination. Any further arguments are directories to flush as well, so that earlier removals survive a
-// power loss.
+// MoveDir renames a directory to a path that does not exist yet, and fsyncs the parent directories so that the move survives
+// a power loss. It also fsyncs extraDirsToSync, for callers that have just deleted something in them. If src is "", nothing
+// is moved and only the syncing is done.
 func MoveDir(from, to string, also ...string) error {
 	above := filepath.Dir(to)
 	if from != "" {

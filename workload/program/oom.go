@@ -32,10 +32,11 @@ func ResetOOMScore(pid int) {
 //
 // The methods may be called from any goroutine.
 type OOMLog struct {
-	mu    sync.Mutex
-	fd    int       // descriptor of /dev/kmsg; -1 if the log cannot be read
-	buf   []byte    // buffer for one log record
-	next  oomKill   // cgroup details of the kill whose victim a later log record will name
+	mu  sync.Mutex
+	fd  int    // descriptor of /dev/kmsg; -1 if the log cannot be read
+	buf []byte // buffer for one log record
+	// The OOM kill that is being parsed. The kernel logs the cgroup in one record, and the victim's pid in a later one.
+	next  oomKill
 	kills []oomKill // OOM kills that are not yet matched with the exit of a copy
 }
 
@@ -47,14 +48,16 @@ type oomKill struct {
 }
 
 const (
-	keptKills        = 256
-	recentKillWindow = 5 * time.Second            // how long a kill in an unknown cgroup can explain exit code 137
+	keptKills = 256
+	// If the kernel logs an OOM kill without its cgroup, a copy that exits with code 137 within this time is assumed to be
+	// the victim.
+	recentKillWindow = 5 * time.Second
 	recordBytes      = 8192                       // the most that one read of the log returns
 	killedCode       = 128 + int(syscall.SIGKILL) // exit code of a shell or an init whose child was killed
 )
 
-// OpenOOMLog opens the kernel's log at its end. If this process may not read the log, as in a
-// container, the result recognises nothing.
+// OpenOOMLog opens the kernel log, positioned at its end. It never fails. If the log is unreadable, as in a container, the
+// returned OOMLog simply detects no OOM kills.
 func OpenOOMLog() *OOMLog {
 	const path = "/dev/kmsg"
 	l := &OOMLog{fd: -1}
@@ -79,10 +82,9 @@ func (l *OOMLog) Close() {
 	}
 }
 
-// Explain returns e with its OOM field set if the OOM killer has caused the exit. group is the end of the path of the
-// copy's cgroup, limit is its memory limit, and pids are the processes whose death ends the copy. An exit by SIGKILL
-// counts if one of pids was the victim. Code 137 counts if any process of the cgroup was. Other exits cost no system
-// call.
+// Explain returns the exit status with its OOM field set if the kernel log shows that the OOM killer caused the exit. For a
+// death by SIGKILL, the victim must be one of mainPids. For exit code 137, it may be any process in the copy's cgroup, whose
+// path ends in cgroupSuffix. Other exits are returned unchanged, without reading the log.
 func (l *OOMLog) Explain(e workload.Exit, group string, limit int64, pids ...int) workload.Exit {
 	byChild := e.OOM.Killed || e.Signal == 0 && e.Code == killedCode
 	if e.Signal != syscall.SIGKILL && !byChild {

@@ -19,7 +19,7 @@ type Stat struct {
 	State          byte
 	Parent         int
 	Group, Session int
-	Start          uint64 // clock ticks since boot
+	Start          uint64 // start time of the process, in clock ticks since boot
 	Exit           syscall.WaitStatus
 	ExitKnown      bool
 	// Exiting means that the process runs no code of its own, but may hold its

@@ -16,7 +16,7 @@ import (
 // files there.
 var systemDirs = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr", "/tmp", "/var/lib", "/var/tmp"}
 
-// kernelDirs are the system directories that no volume may be mounted inside of, either.
+// kernelDirs are the kernel's virtual file systems. No volume may be mounted anywhere inside them.
 var kernelDirs = []string{"/dev", "/proc", "/sys"}
 
 // CheckVolumes refuses volumes and binds that cannot be mounted for a copy on this host, and

@@ -29,8 +29,9 @@ func (s *Store) Label(e Entry) (l Label) {
 	return l
 }
 
-// Labelling calls remove, and saves the label l for each directory of the given app and Entry.Part that remove has moved
-// aside. A directory whose label cannot be saved is kept without one.
+// Labelling runs a callback that removes some of an app's data through this store. It then attaches the label to each
+// directory that the store has newly retained for that app and name. If saving a label fails, the directory is still
+// retained.
 func (s *Store) Labelling(app, part string, l Label, remove func() error) error {
 	before := s.List()
 	err := remove()

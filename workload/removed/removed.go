@@ -31,7 +31,7 @@ const (
 // Entry is a directory that was moved aside.
 type Entry struct {
 	App   string
-	Part  string // which part of the app's data it holds: a copy's number, or a word such as "rest"
+	Part  string // name within the app: usually the copy's number, or "rest" for leftover files
 	Path  string
 	Until time.Time // when it is deleted
 }
@@ -42,14 +42,16 @@ type Store struct {
 	notify atomic.Pointer[func(Entry)]
 }
 
-// Open returns the Store for copies that have their directories below apps. It makes
-// nothing.
+// Open returns a Store for removing copy directories under the given parent directories, such as data_dir/apps. It creates
+// nothing on disk.
 func Open(apps ...string) *Store {
 	s := &Store{}
 	for _, dir := range apps {
 		s.dirs = append(s.dirs, filepath.Join(filepath.Dir(dir), dirName))
 	}
-	for _, dir := range apps { // a fallback, for when dir is the root of its own file system
+	// Removed data normally goes to a sibling of dir. If dir is a mount point, a rename cannot leave it, so add a location
+	// inside it too.
+	for _, dir := range apps {
 		s.dirs = append(s.dirs, filepath.Join(dir, "."+dirName))
 	}
 	return s
@@ -58,12 +60,13 @@ func Open(apps ...string) *Store {
 // Dir returns the directory to which removed directories are normally moved.
 func (s *Store) Dir() string { return s.dirs[0] }
 
-// Notify has f called with each directory that is moved aside, on the goroutine
-// that calls Remove.
+// Notify registers a callback for each directory that is retained instead of being deleted at once. The callback runs on the
+// goroutine that calls Remove.
 func (s *Store) Notify(f func(Entry)) { s.notify.Store(&f) }
 
-// Remove removes the directory name of an app below root. If it contains any file, it is moved aside and kept; if that
-// move fails, the directory stays where it is.
+// Remove soft-deletes the directory at relPath under root. A directory with files in it is moved into the store as
+// APP/NAME-TIMESTAMP, to be deleted later. If the move fails, the directory stays where it is. A directory without files is
+// deleted at once.
 func (s *Store) Remove(root *os.Root, name, app, part string) error {
 	info, err := root.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -90,7 +93,7 @@ func (s *Store) Remove(root *os.Root, name, app, part string) error {
 	return nil
 }
 
-// Clear calls Remove for everything that is left in the directory apps, under which copies have their directories.
+// Clear calls Remove for every entry that is left in appsDir, the directory that holds the data of all copies.
 func (s *Store) Clear(apps string) error {
 	root, err := os.OpenRoot(apps)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -193,7 +196,7 @@ func removeAll(root *os.Root, name string) error {
 	return root.RemoveAll(name)
 }
 
-// List returns the kept directories, the oldest first.
+// List returns the removed directories that are still retained, oldest first.
 func (s *Store) List() (out []Entry) {
 	var seen []fs.FileInfo // two paths may lead to one directory
 	for _, dir := range s.dirs {
@@ -229,7 +232,9 @@ func (s *Store) Delete(e Entry) error {
 
 	name := filepath.Base(e.Path)
 	if doomed := name + "-" + time.Unix(0, 0).UTC().Format(timeLayout); e.Until.After(time.Unix(0, 0).Add(Keep)) && root.Rename(name, doomed) == nil {
-		name = doomed // after a crash, the half-deleted rest then counts as expired, not as a copy's data
+		// The new name has a timestamp of 1970. If a crash interrupts the deletion, the remains count as expired and are not
+		// mistaken for restorable data.
+		name = doomed
 	}
 	_ = os.Remove(e.labelPath()) // the entry may have no label file
 	if err := removeAll(root, name); err != nil {

@@ -155,12 +155,12 @@ func sshTarget(location string) (string, *Error) {
 	return args, nil
 }
 
-// sshOption returns the restic option that sets its ssh command. The key and the known hosts are in files in memory, so that
-// a crash leaves no key on a disk. The caller passes the files to restic, and closes them even after an error. ssh closes
-// inherited files, so it opens those of its parent through /proc.
+// sshOption returns the restic option that sets the ssh command for an SFTP repository. The SSH key and known_hosts go into
+// in-memory files, so that a crash leaves no key on disk. The caller must pass the returned files to restic, and close them
+// even on error. Since ssh closes inherited descriptors, it reads the files through restic's /proc/PID/fd.
 //
-// If sockets names a directory for ssh's control socket, one connection serves all runs of restic that follow each other
-// within 30 seconds. One backup task runs restic many times, and a firewall such as `ufw limit` refuses the sixth login.
+// If controlSocketDir is not empty, ssh keeps its connection open for 30 seconds, for reuse by the next run of restic. One
+// backup runs restic many times, and a firewall rule such as `ufw limit` would refuse the sixth login.
 func (r Repository) sshOption(sockets string) (option string, files []*os.File, failure *Error) {
 	target, failure := sshTarget(r.Location)
 	if failure != nil {

@@ -28,8 +28,10 @@ type Backup struct {
 	Taken    time.Time // time to record for the snapshot; zero means now
 	UID, GID int       // owner of the data, stored in a snapshot tag
 	Lineage  string    // identity and history of the data; stored in a snapshot tag unless empty
-	OnDisk   int64     // size of the data in bytes, without holes; stored in a tag only if Lineage is set
-	Extra    bool      // the backup is made outside its schedule; kept in a tag
+	// Size of the data in bytes, not counting holes in sparse files. It is part of the data history tags, which are omitted
+	// if Lineage is empty.
+	OnDisk int64
+	Extra  bool // the backup is made outside its schedule; kept in a tag
 	// InUse is set if a program writes to the files. A file that vanishes meanwhile is left out. If a directory vanishes,
 	// the backup starts again, because the directory may have been renamed.
 	InUse bool
@@ -220,8 +222,9 @@ func lockFile(ctx context.Context, path string) (*os.File, error) {
 	return f, nil
 }
 
-// checkKeys fails if the password opens a key that does not fit the repository's config. restic takes the first key that
-// opens, so such a repository works only while the storage happens to list the right key first.
+// checkKeys detects a repository that two hosts have initialised at the same time. That leaves two keys for the same
+// password, and only one of them can decrypt the repository. restic uses whichever the storage lists first, so it would fail
+// unpredictably.
 func (r Repository) checkKeys(ctx context.Context) *Error {
 	const mostKeys = 20 // the most keys that restic itself tries
 	var keys []string

@@ -19,11 +19,12 @@ const DumpName = "dump"
 
 const dumpTag = "dump"
 
-// feedStdin connects input to the standard input of cmd, which must not have started yet. If input fails, feedStdin calls
-// stop. The caller must call end after cmd has exited.
+// feedStdin runs writeInput in a goroutine, to produce the standard input of cmd. Call it before starting cmd. If producing
+// the input fails, the error is passed to abortRestic. The caller must call the returned function after cmd has exited.
 //
-// restic saves a snapshot when its input ends, and a pipe would also end when this process dies. So the input is a socket,
-// of which restic inherits both ends: only an explicit shutdown ends it.
+// restic saves a snapshot as soon as it reads EOF. A pipe would give EOF if this process died, and restic would save a
+// truncated dump. So the input is a socket pair, and restic inherits the writing end too. That keeps the socket open, so
+// only an explicit shutdown(2) causes EOF.
 func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, io.Writer) error, stop func(error)) (end func(), err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -63,10 +64,12 @@ func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, i
 	}, nil
 }
 
-// awaitResticReadingStdin returns once restic reads its input, or when the socket's deadline has passed. restic takes its lock before
-// it reads, and leaves the lock behind if it is interrupted while taking it.
+// awaitResticReadingStdin blocks until restic has begun to read its input, or the socket's deadline passes. From then on it
+// is safe to interrupt restic. Earlier, restic may still be locking the repository, and an interrupt would leave a stale
+// lock.
 //
-// The wait is a write of more than the socket can hold. Those bytes reach no snapshot, because the input never ends.
+// It blocks by writing more zeros than the socket can buffer. They are never saved, because restic is interrupted without
+// seeing EOF.
 func awaitResticReadingStdin(socket *os.File, fd int) {
 	if size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF); err == nil {
 		_, _ = socket.Write(make([]byte, 2*size))

@@ -72,8 +72,8 @@ func (r Repository) annotateAndRedact(op string, e *Error) error {
 	return e
 }
 
-// oneLine removes control characters from s. It shortens a long text in the middle, because a cause has its reason at the
-// end.
+// oneLine turns an error message into a single line without control characters. A long message is shortened in the middle,
+// because the root cause is usually at the end.
 func oneLine(s string) string {
 	const half = 200
 	s = strings.Join(strings.FieldsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) || c == ' ' }), " ")

@@ -14,8 +14,8 @@ type Keep struct{ Last, Hourly, Daily, Weekly, Monthly, Yearly int }
 
 // Expired returns the snapshots in list that the policy k does not keep. Both list and the result have the oldest first.
 //
-// The rules are those of restic's --keep flags. restic cannot apply them itself, because it groups only by whole tags, and
-// each snapshot has a different lineage tag.
+// The rules are the same as for `restic forget --keep-*`. That command cannot be used, because it groups snapshots by their
+// complete set of tags. One of our tags differs for every snapshot, so each would form a group of its own.
 func (k Keep) Expired(list []Snapshot) (expired []Snapshot) {
 	if k == (Keep{}) {
 		return nil

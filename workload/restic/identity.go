@@ -14,7 +14,7 @@ import (
 // missing.
 type Known struct {
 	ID    string // expected repository id, as Identify returns it; empty accepts any repository
-	Renew string // the command with which a user accepts a new or another repository
+	Renew string // CLI command that errors suggest for accepting a missing or replaced repository
 }
 
 var configID = lazyregexp.New(`"id": ?"([0-9a-f]{64})"`)
@@ -53,8 +53,9 @@ func (r Repository) verifyRepository(ctx context.Context) *Error {
 	return err
 }
 
-// explainMissingRepository turns the error for a missing repository into a more precise one, unless the repository may be initialised.
-// It examines the directory only after restic has answered, because a dead NFS server would block this process for good.
+// explainMissingRepository refines restic's "no repository" error. A missing local directory becomes KindUnreachable, and a
+// repository that used to exist becomes KindLost. In other cases the error is unchanged. It is important that restic has
+// touched the directory first: a dead NFS server would hang this process for good.
 func (r Repository) explainMissingRepository(e *Error) *Error {
 	if e == nil || !e.noRepository {
 		return e

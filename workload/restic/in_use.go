@@ -25,7 +25,7 @@ const maxRuns = 5
 type Vanished struct {
 	Count     int
 	Example   string // path of one vanished entry, relative to Backup.Dir
-	Directory bool   // Example is a directory; this means that a directory vanished in every attempt
+	Directory bool   // whether Example names a directory; true only after all retries were used up
 }
 
 // String describes what the backup lacks. It returns "" if nothing has vanished.
@@ -41,13 +41,15 @@ func (v Vanished) String() string {
 	return fmt.Sprintf("it lacks %d files that were removed meanwhile, such as %s", v.Count, v.Example)
 }
 
-// vanishedFileTracker tracks the entries that vanish during one run of restic on files that a program changes.
+// vanishedFileTracker tracks the files and directories that a running app deletes or renames while restic is backing them
+// up.
 type vanishedFileTracker struct {
 	dir       string
 	mayRepeat bool
 	vanished  Vanished
 
-	// restic does not report the type of a vanished entry, so the directories are listed before the run.
+	// Hash seed for the set of directories below. The set shows whether a vanished path was a directory, which restic does
+	// not report.
 	seed        maphash.Seed
 	directories map[uint64]bool // directories that existed before the run, by the hash of their path
 }
@@ -55,7 +57,7 @@ type vanishedFileTracker struct {
 func newVanishedFileTracker(ctx context.Context, dir string, paths []string, mayRepeat bool) *vanishedFileTracker {
 	t := &vanishedFileTracker{dir: dir, mayRepeat: mayRepeat, seed: maphash.MakeSeed(), directories: map[uint64]bool{}}
 	for _, top := range paths {
-		_ = filepath.WalkDir(filepath.Join(dir, top), func(path string, e fs.DirEntry, err error) error { // restic reports errors
+		_ = filepath.WalkDir(filepath.Join(dir, top), func(path string, e fs.DirEntry, err error) error { // ignore errors: restic will hit the same ones and report them
 			if err == nil && e.IsDir() {
 				t.directories[maphash.String(t.seed, path)] = true
 			}
@@ -87,7 +89,8 @@ func (t *vanishedFileTracker) recordVanished(path string, began time.Time) *Erro
 	return nil
 }
 
-// vanishedDirectory returns path or its parent, if that was a directory and is gone.
+// vanishedDirectory reports whether a path vanished because a whole directory was removed or renamed. It returns that
+// directory, which is either the path itself or its parent.
 func (t *vanishedFileTracker) vanishedDirectory(path string, began time.Time) (directory string, found bool) {
 	parent := filepath.Dir(path)
 	if _, err := os.Lstat(parent); err != nil {
@@ -96,8 +99,8 @@ func (t *vanishedFileTracker) vanishedDirectory(path string, began time.Time) (d
 	return path, t.directories[maphash.String(t.seed, path)] || hasRenamedDirectory(parent, began)
 }
 
-// hasRenamedDirectory reports whether a subdirectory of dir was renamed after began. It looks for a changed ctime, because a
-// rename leaves the mtime alone.
+// hasRenamedDirectory reports whether a subdirectory of dir has been renamed since the given time. It checks the ctime,
+// because a rename does not change the mtime.
 func hasRenamedDirectory(dir string, began time.Time) bool {
 	const mostEntries = 4096 // a spool directory may have millions of entries, and many of them vanish
 	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)

@@ -21,7 +21,8 @@ const (
 	keptLines = 40 // lines of standard error that are kept: half from its beginning, half from its end
 )
 
-// lineWriter splits its input into lines, and passes every non-empty line to a callback, cut to maxLen bytes.
+// lineWriter splits its input into lines, and passes each non-empty line to a callback. Lines longer than maxLen bytes are
+// truncated.
 type lineWriter struct {
 	maxLen int
 	each   func(line []byte)
@@ -72,9 +73,9 @@ type stderrLog struct {
 	lastRetry   string // restic's latest message about retrying a storage request
 }
 
-// archivalError returns the error for an item that restic could not save. The item's path shows the cause. An unreadable
-// source file is named by its path on the host. An unreadable directory of the parent snapshot is named by its path in the
-// snapshot, whose root is c.dir.
+// archivalError converts restic's report of an unreadable item into an Error. The item is either a source file, or a
+// directory of the previous snapshot, which means that the repository is damaged. Only the path distinguishes them: a source
+// file has its path on the host, while a snapshot directory's path is rooted at restic's working directory.
 func (c *stderrLog) archivalError(m jsonMessage) *Error {
 	cause := cmp.Or(m.Error.Message, m.Item)
 	if c.dir != "" && filepath.IsAbs(m.Item) {

@@ -38,7 +38,7 @@ type Repository struct {
 	SSHKey, KnownHosts string
 	CacheDir           string // restic's cache; not used if this is empty or its disk is nearly full
 	Known              *Known // set if the repository was opened before; if nil, it may not exist yet
-	AppendOnly         bool   // the storage forbids removals, so a failed backup does not forget its snapshot
+	AppendOnly         bool   // the storage forbids deletions, so incomplete snapshots cannot be cleaned up
 
 	wait func(context.Context, time.Duration) bool // waits between two checks for a stall; default: sleep.For
 }
@@ -50,7 +50,7 @@ type Subject struct {
 	Name string // a copy, such as "db/0", or "mesh"
 }
 
-// Snapshot is one backup of a subject.
+// Snapshot describes one restic snapshot: a backup of a copy's data, or of the mesh's own state.
 type Snapshot struct {
 	ID string // the eight digits that restic shows
 	Subject
@@ -94,7 +94,7 @@ var snapshotID = lazyregexp.New(`^[0-9a-f]{8,64}$`)
 // escapeTag percent-encodes a tag's value, because restic splits tags at commas and trims spaces.
 func escapeTag(s string) string { return strings.ReplaceAll(url.PathEscape(s), "%2F", "/") }
 
-// flags returns the restic flags that mark a new snapshot as belonging to this subject.
+// flags returns the --host and --tag flags that record in a new snapshot which mesh and which copy it is a backup of.
 func (s Subject) flags() []string {
 	mesh, name := escapeTag(s.Mesh), escapeTag(s.Name)
 	return []string{"--host=" + mesh + "/" + name, "--tag=" + ourTag + ",mesh=" + mesh + ",subject=" + name}
@@ -156,7 +156,8 @@ func (r Repository) listSnapshots(ctx context.Context) ([]Snapshot, *Error) {
 
 // Prune deletes the data that no snapshot uses.
 func (r Repository) Prune(ctx context.Context) error {
-	return r.annotateAndRedact("prune", r.verifyAndRun(ctx, command{args: []string{"prune"}})) // no --quiet: only its output shows progress while it deletes files
+	// Do not pass --quiet. While prune deletes files, its output is the only sign that it has not stalled.
+	return r.annotateAndRedact("prune", r.verifyAndRun(ctx, command{args: []string{"prune"}}))
 }
 
 // Check checks the structure of the repository, and reads one part of its data, such as part 3 of 10. Parts count from 1,
@@ -202,8 +203,9 @@ func (r Repository) restore(ctx context.Context, id, dir string, c command) erro
 		c.args = append(c.args, "--sparse")
 	}
 	err := r.verifyAndRun(ctx, c)
-	// The lock only protects the restore from a prune. A dead host's lock, a full disk or read-only credentials must not
-	// prevent a restore, and restic verifies all data that it reads.
+	// If the repository cannot be locked, retry without a lock. A dead host's lock, a full disk or read-only credentials
+	// must not prevent a restore. This is safe: the lock only keeps a prune from running, and restic verifies all data that
+	// it reads.
 	if err != nil && err.lockFailed && (c.urgent || err.Kind != KindLocked) {
 		c.args = append(c.args, "--no-lock")
 		err = r.run(ctx, c)

@@ -128,7 +128,9 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	cmd.Dir, cmd.Env, cmd.ExtraFiles = cmp.Or(c.dir, "/"), r.environ(r.Password), inherit
 	cmd.Cancel = func() error {
 		err := cmd.Process.Signal(os.Interrupt)
-		if err == nil { // restic needs CPU time to drop its lock, also on a busy host
+		// The interrupt was delivered. Give restic normal priority, so that it can release its lock in time even on a busy
+		// host.
+		if err == nil {
 			setPriority(cmd.Process.Pid, 0, ioprioDefault)
 		}
 		return err
@@ -203,7 +205,7 @@ func explainFailure(ctx context.Context, err error, errLog *stderrLog) *Error {
 	case errors.Is(cause, errNoAnswer):
 		return errLog.timeoutError(probeTimeout)
 	case errors.As(cause, &verdict):
-		copied := *verdict // a concurrent probe gets the same cause, and may change it
+		copied := *verdict // return a copy: callers modify the error, and a concurrent probe may share it
 		return &copied
 	case cause != nil:
 		return &Error{Cause: cause.Error(), err: ctx.Err()}
@@ -264,8 +266,9 @@ func runOnOwnThread(cmd *exec.Cmd, c command) error {
 	return <-result
 }
 
-// setChildOOMScoreAndPriority resets the OOM score of a new child and, unless it is urgent, lowers its priorities. The child is stopped
-// meanwhile, so that no new thread is missed. Lowering the starting thread instead would let a busy host stall this
+// setChildOOMScoreAndPriority resets the OOM score of a new child process. Unless the work is urgent, it also lowers the
+// child's CPU and I/O priority. The child is suspended meanwhile, so that it cannot create a thread that misses the change.
+// The child cannot simply inherit a low priority from one of our threads, because a starved thread could stall this
 // process's Go runtime.
 func setChildOOMScoreAndPriority(pid int, urgent bool) {
 	_ = unix.Kill(pid, unix.SIGSTOP)

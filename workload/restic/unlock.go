@@ -44,16 +44,17 @@ func (r Repository) removeExpiredLocks(ctx context.Context, urgent bool) *Error 
 	return r.runWithWatchdog(ctx, command{args: []string{"unlock"}, urgent: urgent, unlocks: true})
 }
 
-// makeAllPidsSeemAlive installs a seccomp filter that makes every process seem alive to the children of the calling thread. That
-// thread must end with them. As a result, `restic unlock` removes only expired locks.
+// makeAllPidsSeemAlive keeps `restic unlock` from removing locks that have not expired. It installs a seccomp filter under
+// which every check whether a pid exists succeeds. Child processes inherit the filter. It cannot be removed, so the calling
+// thread must be discarded afterwards.
 //
-// Without the filter, restic also removes a lock with this host's name if SIGHUP to the lock's pid fails. But cloned
-// machines have equal names, and after a reboot the pid belongs to another process. A UTS namespace would need root, and the
-// agent's unit forbids sethostname.
+// By default, restic also treats a lock as stale if it has this hostname and sending SIGHUP to its pid fails. That is
+// unsafe: cloned machines share a hostname, and after a reboot the signal could hit an unrelated process. Giving restic a
+// different hostname is not an option, because that needs root and the agent's systemd unit forbids it.
 func makeAllPidsSeemAlive() error {
 	const (
 		load, equal, above, answer = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ, unix.BPF_JMP | unix.BPF_JGT, unix.BPF_RET
-		number, secondArgument     = 0, 24 // in struct seccomp_data
+		number, secondArgument     = 0, 24 // offsets of the system call's number and second argument in struct seccomp_data
 	)
 	filter := []unix.SockFilter{
 		{Code: load, K: number},

@@ -17,8 +17,8 @@ import (
 
 const (
 	stallCheckEvery = 20 * time.Second
-	// stallChecks is the number of consecutive checks without progress after which a run is stopped. restic 0.17 repeats a
-	// stuck request after 5 minutes.
+	// stallChecks is the number of consecutive checks without progress after which restic is stopped. That makes 10 minutes,
+	// which gives restic a chance to recover first: version 0.17 retries a stuck request after 5 minutes.
 	stallChecks = 30
 	// minProgressBytes is how much I/O counts as progress. It is far above what a waiting restic reads and writes meanwhile,
 	// for example to renew its lock.

@@ -43,7 +43,8 @@ func (e *executable) seal() error {
 
 func (e *executable) close() error { return e.file.Close() }
 
-// run runs the program until it ends or ctx does. The program dies with the thread that has started it.
+// run runs the program and waits for it to exit. It kills the program if ctx is cancelled. The kernel also kills the program
+// if the thread that started it dies.
 func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer, limits Limits) (status syscall.WaitStatus, err error) {
 	var ours, theirs [3]*os.File
 	defer closeAll(&ours)
@@ -64,7 +65,9 @@ func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io
 			return
 		}
 		closeAll(&theirs)
-		defer context.AfterFunc(ctx, func() { closeAll(&ours) })() // without a seccomp filter, a child of the program could keep the pipes open
+		// Close the pipes on cancellation, so that reading them cannot hang. Where seccomp is unavailable the program can
+		// fork, and its child could hold them open.
+		defer context.AfterFunc(ctx, func() { closeAll(&ours) })()
 
 		var streams sync.WaitGroup
 		var cut error

@@ -31,7 +31,7 @@ func (e *executable) close() error {
 	return os.Remove(e.file.Name())
 }
 
-// run runs the program until it ends or ctx does. Then it kills the program's process group.
+// run runs the program until it exits or ctx is cancelled. Then it kills the program's process group.
 func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer, limits Limits) (syscall.WaitStatus, error) {
 	cmd := exec.CommandContext(ctx, e.file.Name())
 	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = "/", limits.environment(), stdin, stdout, stderr

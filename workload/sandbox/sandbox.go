@@ -28,7 +28,7 @@ type Limits struct {
 	Output int           // limit in bytes on each of standard output and standard error; default 2 MiB
 }
 
-// The phrases by which Unenforced names the parts of the isolation.
+// Human-readable names of the sandbox's protections, for reporting those that this host cannot enforce.
 const (
 	ownUser     = "an unprivileged user of its own"
 	emptyRoot   = "an empty root directory"
@@ -68,7 +68,7 @@ func (e *executable) load(r io.Reader) error {
 
 	arch, err := Arch(e.file)
 	switch {
-	case err != nil && runtime.GOOS == "linux": // other systems have formats of their own
+	case err != nil && runtime.GOOS == "linux": // require a valid ELF file only on Linux; macOS, for example, uses Mach-O
 		return err
 	case err == nil && (runtime.GOOS != "linux" || arch != runtime.GOARCH):
 		return fmt.Errorf("it is built for linux/%s; build it for this machine, %s/%s", arch, runtime.GOOS, runtime.GOARCH)

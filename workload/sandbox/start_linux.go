@@ -22,7 +22,8 @@ import (
 const (
 	processName = "ganglion-program" // the name in the list of processes
 
-	// Sandboxed programs run with uids below those of hooks and apps.
+	// The range of uids for sandboxed programs. It must not overlap the uids of hook commands (799999) and of apps (800000
+	// and up).
 	firstUID, uids = 790_000, 9000
 	nobody         = 65534
 

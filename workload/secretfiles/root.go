@@ -16,11 +16,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// DefaultRoot is the directory in which a host's main agent keeps the secrets of its copies.
+// DefaultRoot is the default directory for the secret files of copies. If several agents run on one host, only the primary
+// one uses it.
 const DefaultRoot = "/run/ganglion/secrets"
 
-// Roots returns the directories in which the agent of a data directory may keep secrets, the best first. Only the host's
-// main agent may use DefaultRoot, because other agents can have copies of the same names. /dev/shm is for an agent that
+// Roots returns the directories in which an agent may keep secret files, in order of preference. If several agents run on
+// one host, only the primary one may use DefaultRoot, because their copy names could collide. /dev/shm is for an agent that
 // is not root, and for containers whose /run is on a disk.
 func Roots(dataDir string, main bool) []string {
 	sum := sha256.Sum256([]byte(filepath.Clean(dataDir)))
@@ -35,7 +36,8 @@ func Roots(dataDir string, main bool) []string {
 	return []string{DefaultRoot + "-" + tag, shared}
 }
 
-// RemoveAll removes the secrets of an agent other than the main one, after its copies were killed.
+// RemoveAll deletes the secret directories that are specific to the agent with the given data directory. It leaves
+// DefaultRoot alone, so it is meant for additional agents on a host. Kill the agent's copies first.
 func RemoveAll(dataDir string) (err error) {
 	for _, root := range Roots(dataDir, false) {
 		if checkAgentDir(root) == nil {

@@ -17,7 +17,7 @@ import (
 
 // Users provides the users who own the secret files of copies.
 type Users interface {
-	// Reserve returns the user that a copy runs as. The ids stay that copy's until Release.
+	// Reserve returns the uid and gid that the copy runs as. They are not reassigned to another app until Release is called.
 	Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error)
 	Release(ctx context.Context, id workload.CopyID) error
 }
@@ -31,7 +31,7 @@ type Store struct {
 	mu sync.Mutex // held while the parents of the copies' directories are made or removed
 }
 
-// New returns a store in the first of roots that lies in memory. It creates nothing.
+// New returns a Store that uses the first of the candidate directories that is on a tmpfs or ramfs. It creates nothing yet.
 func New(roots []string, users Users) *Store {
 	s := &Store{users: users}
 	s.root, s.err = chooseRoot(roots)
@@ -49,7 +49,9 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	if err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if err := s.makeDir(dir); err != nil { // before Reserve, so that after a crash List finds every copy with a reserved user
+	// Create the directory before reserving a uid. Cleanup after a crash finds copies by their directories, so the opposite
+	// order could leak the reservation.
+	if err := s.makeDir(dir); err != nil {
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
 	}
 
@@ -62,7 +64,9 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	if err == nil && spec.Container.OwnNetwork() {
 		err = writeWorldReadableSecrets(OpenDir(dir), spec.Secrets)
 	} else if err == nil {
-		err = os.RemoveAll(dir + openSuffix) // an earlier version of the app may have left world-readable duplicates
+		// Only a container with its own network gets a second, world-readable set of the secret files. Remove any such set
+		// that an earlier version of the app has left.
+		err = os.RemoveAll(dir + openSuffix)
 	}
 	if err != nil {
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
@@ -76,7 +80,9 @@ const filesSuffix = ".files"
 // ReserveFiles implements workload.FilesKeeper.
 func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir string, uid, gid int, err error) {
 	if own, err := s.Dir(spec.ID); err == nil {
-		if err := s.makeDir(own); err != nil { // before Reserve, so that after a crash List finds every copy with a reserved user
+		// Create the directory before reserving a uid. Cleanup after a crash finds copies by their directories, so the
+		// opposite order could leak the reservation.
+		if err := s.makeDir(own); err != nil {
 			return "", 0, 0, fmt.Errorf("write the files of %s: %w", spec.ID, err)
 		}
 		dir = own + filesSuffix
@@ -85,8 +91,8 @@ func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir strin
 	return dir, uid, gid, err
 }
 
-// openSuffix is appended to the path of a copy's secrets directory. The result is the parent of the directory with the
-// world-readable duplicates of the secrets (see OpenDir).
+// openSuffix names the sibling directory that holds a second, world-readable set of a copy's secret files. For example, the
+// secrets in web/0 are duplicated in web/0.open/secrets. See OpenDir.
 const openSuffix = ".open"
 
 // OpenDir returns the directory with world-readable duplicates of the secrets in dir. Only containers with their own
@@ -143,7 +149,8 @@ func writeSecrets(dir string, secrets []workload.Secret, uid, gid int, mode fs.F
 	return errors.Join(os.Lchown(dir, uid, gid), os.Chmod(dir, mode))
 }
 
-// newSuffix is appended to a copy's secrets directory to name the files that are being written.
+// newSuffix is part of the temporary name of a secret file that is being written. For example, a secret for web/0 is written
+// to web/0.new-RANDOM and then renamed.
 const newSuffix = ".new-"
 
 func replaceSecret(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode) error {

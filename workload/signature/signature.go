@@ -1,4 +1,5 @@
-// Package signature checks the ed25519 signatures of app packages that minisign and ssh-keygen -Y sign make.
+// Package signature verifies the ed25519 signatures of app packages. It accepts signatures made with minisign or with
+// `ssh-keygen -Y sign`.
 //
 // A signature covers either the package's bytes or its digest line, as `ganglion
 // artifact push` prints it. The second kind can be checked without the package. It
@@ -60,7 +61,8 @@ func Parse(b []byte) (Signature, error) {
 	case len(b) > MaxSize:
 		return Signature{}, fmt.Errorf("read signature: it has more than %d bytes", MaxSize)
 	case !utf8.Valid(b) && bytes.HasPrefix(b, []byte("untrusted comment:")):
-		// The mesh stores signatures as text, and the comment is signed.
+		// The mesh stores signatures as UTF-8 text. The invalid bytes cannot be fixed here, because the signature also
+		// covers its own comment line.
 		return Signature{}, errors.New("read signature: its comment, by default the name of the signed file, is not UTF-8; sign again with minisign -S -t COMMENT")
 	case !utf8.Valid(b):
 		return Signature{}, errors.New("read signature: it is not text; want the output of minisign or ssh-keygen -Y sign")
@@ -156,9 +158,9 @@ func (s Signature) verifyContent(k Key, r io.Reader) error {
 	return nil
 }
 
-// verifyLegacy checks a legacy minisign signature, which signs the content itself and not its hash. It refuses content of
-// exactly prehashSize bytes, to prevent a forgery. minisign does not sign which of its two modes was used, so a pre-hashed
-// signature of a file would also pass as a legacy signature of a package that consists of that file's hash.
+// verifyLegacy checks a legacy minisign signature, which signs the content directly. Modern signatures sign the content's
+// 64-byte hash instead. An attacker can relabel a modern signature as legacy, and it is then valid for a file that contains
+// just that hash. To prevent this, content of exactly 64 bytes is rejected.
 func (s Signature) verifyLegacy(k Key, r io.Reader) error {
 	content, err := io.ReadAll(io.LimitReader(r, MaxLegacy+1))
 	switch {

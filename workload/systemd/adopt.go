@@ -168,8 +168,8 @@ func (d *Driver) readUnit(ctx context.Context, h *handle) error {
 	return nil
 }
 
-// ensureStopped returns an error if the copy is running. Otherwise it ends the copy's stale units and drops its prepared
-// start. The caller holds the slot's lock.
+// ensureStopped returns an error if the copy is running. Otherwise it stops any leftover systemd units of the copy, and
+// discards the settings that were cached for a fast restart. The caller holds s.mu.
 func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.CopyID) error {
 	if s.live != nil && !s.live.hasEnded() {
 		return errors.New("the copy is running; stop it first")

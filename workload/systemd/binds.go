@@ -18,12 +18,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// PinsDir is where the sources of bind mounts are mounted in advance ("pinned"), in one subdirectory for each unit that has
-// bind mounts and runs no image. It lies outside of /run/ganglion, so that removing that directory recursively cannot delete
-// the mounted files.
+// PinsDir is the staging directory for bind mounts. The agent mounts a source here first, and systemd mounts it from here
+// into the unit. Each non-container unit that needs this has a subdirectory. The directory is outside /run/ganglion, so that
+// deleting that recursively cannot delete the mounted files.
 //
-// PID 1 mounts the binds at each start of a unit, and follows every symlink. A pin is a mount of a bind's source that
-// was opened without following symlinks, so no copy can redirect it later.
+// Staging is needed because systemd resolves the source path again at each restart, and follows symlinks. A copy could plant
+// one to reach other files. The agent resolves the path once, without following such symlinks, and the staged mount cannot
+// be redirected later.
 const PinsDir = "/run/ganglion-binds"
 
 // pinnedBind is a bind mount with optional substitutes for its source and target paths. PID 1 gets a substitute if the real
@@ -59,8 +60,9 @@ func (p pinnedBind) isMissing() bool {
 	})
 }
 
-// bindProps returns the properties for the bind mounts of a new unit. It reuses the sources that are mounted in PinsDir for
-// runningUnit, if none is missing. Otherwise it mounts them for the new unit, until unpinBindSources.
+// bindProps returns the systemd properties for the bind mounts of a new unit. Some sources must first be mounted in the
+// staging directory, PinsDir. If runningUnit already has all of them staged, they are reused. Otherwise they are staged for
+// the new unit, and must later be released with unpinBindSources.
 func bindProps(unit, runningUnit string, spec workload.Spec) (props []property, err error) {
 	pins := pinnedBindsOf(runningUnit, spec)
 	if slices.ContainsFunc(pins, pinnedBind.isMissing) {
@@ -86,8 +88,9 @@ func bindProps(unit, runningUnit string, spec workload.Spec) (props []property, 
 	return props, nil
 }
 
-// pinBindSources makes the pins (see PinsDir) and symlinks in dir. It clones the mounts in a separate mount namespace, so that
-// no change of a pin propagates to its source.
+// pinBindSources mounts the sources of a unit's bind mounts in its staging directory (see PinsDir). It also creates symlinks
+// for target paths that a unit file cannot express. The mounts are cloned in a separate mount namespace, so that changes to
+// them do not propagate to their sources.
 func pinBindSources(dir string, pins []pinnedBind) error {
 	return inPID1MountNamespace(func(host int) error {
 		unix.Umask(0)
@@ -125,7 +128,7 @@ func pinBindSources(dir string, pins []pinnedBind) error {
 	})
 }
 
-// unpinBindSources unmounts and removes the pinned bind sources of a unit. It never descends into their files.
+// unpinBindSources unmounts and removes the staged bind sources of a unit. It never descends into their files.
 func unpinBindSources(unit string) {
 	dir := filepath.Join(PinsDir, unit)
 	entries, err := os.ReadDir(dir)

@@ -63,12 +63,13 @@ func (b limitProperty) parseDropIn(text string) (value uint64, ok bool) {
 	return value, ok
 }
 
-// UnitHold records, by setting, the throttle of a unit and the values to restore
-// when it ends. The caller must keep it across its own restart. An empty UnitHold
-// means that the unit is not throttled.
+// UnitHold is the state needed to undo the throttling of a systemd unit. It has one entry for each lowered setting, such as
+// CPUQuota, and is empty if the unit is not throttled. The caller must persist it, so that it survives a restart of the
+// agent.
 type UnitHold map[string]Held
 
-// Held records the throttle of one unit setting, such as CPUQuota, and how to undo it.
+// Held describes one unit setting, such as CPUQuota, that was lowered to throttle the unit. It includes what is needed to
+// restore the setting.
 type Held struct {
 	File   string   `json:"file"`             // the drop-in to which PID 1 writes the setting
 	Before *string  `json:"before,omitempty"` // the drop-in's earlier content; nil: there was none
@@ -83,7 +84,8 @@ type settingState struct {
 	effective uint64  // the effective limit
 }
 
-// isSetByThrottle reports whether a drop-in has a value that the throttle sent to PID 1.
+// isSetByThrottle reports whether the limit in a drop-in file was set by our own throttling, as opposed to by an
+// administrator.
 func (b limitProperty) isSetByThrottle(was Held, text *string) bool {
 	if text == nil {
 		return false
@@ -92,10 +94,9 @@ func (b limitProperty) isSetByThrottle(was Held, text *string) bool {
 	return ok && slices.Contains(was.Told, v)
 }
 
-// planThrottle decides how to lower one setting of a unit to limit, given the recorded throttle and the setting's current
-// state. The result hold reports whether a throttle is needed; it is false if no limit is wanted or the unit's own limit is
-// at least as tight. The result send reports whether PID 1 needs the new value. A value that others have set meanwhile
-// counts as the unit's own limit, and is restored when the throttle ends.
+// planThrottle works out how to lower one setting of a unit to the given limit. It returns the state to save, whether
+// throttling is needed at all, and whether systemd must be given the new value. No throttling is needed if the unit's own
+// limit is already as tight. If someone else has changed the setting meanwhile, their value is the one to restore later.
 func (b limitProperty) planThrottle(was Held, held bool, current settingState, limit uint64) (next Held, hold, send bool) {
 	if limit == unbounded {
 		return Held{}, false, false

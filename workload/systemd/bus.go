@@ -132,9 +132,9 @@ func (b *bus) watchedPaths() []dbus.ObjectPath {
 	return paths
 }
 
-// refreshUnitState reads a unit's current state for its watcher. This makes up for lost
-// signals about the end of the start job or of the unit. The result is queued
-// behind earlier signals; otherwise a unit could be gone before its exit is seen.
+// refreshUnitState queries a unit's state and passes it to the unit's watcher. This makes up for missed D-Bus signals, such
+// as "job finished" or "unit removed". The result is queued behind the signals already received, so that the watcher never
+// sees a unit's removal before its exit.
 func (b *bus) refreshUnitState(conn pid1.Conn, path dbus.ObjectPath) {
 	if b.watcher(path) == nil {
 		return

@@ -119,8 +119,9 @@ func checkAbortedError(ctx context.Context, err error) error {
 	return fmt.Errorf("the check was ended: %w", err)
 }
 
-// healthCheckUnitProps returns the copy's running instance, and the properties for the unit of a health check, except those that refer
-// to per-unit files.
+// healthCheckUnitProps returns the systemd properties for running a health check in a unit of its own. The caller must add
+// those that name generated files, such as the environment file. The first result describes the copy's running process; its
+// Pid is 0 if there is none.
 func (d *Driver) healthCheckUnitProps(s *copySlot, p *preparedStart) (first workload.Instance, props []property) {
 	first.Start = 1
 	props = append(append(p.props, unitRetentionProps(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
@@ -133,7 +134,8 @@ func (d *Driver) healthCheckUnitProps(s *copySlot, p *preparedStart) (first work
 	return first, props
 }
 
-// runningUnit returns the slot's current unit, or nil, without waiting for a Start in progress.
+// runningUnit returns the handle of the copy's current systemd unit, or nil. It takes no lock, so it does not wait for a
+// Start in progress.
 func (s *copySlot) runningUnit() *handle { return s.current.Load() }
 
 func healthCheckError(p *preparedStart, result string, svc serviceState) error {

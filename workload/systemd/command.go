@@ -15,11 +15,10 @@ const maxArgBytes = 128 << 10
 
 // execStartFor returns the ExecStart value that runs argv.
 //
-// A command with a $ or a semicolon, which is almost always a shell command anyway, is encoded in a shell script. PID 1
-// expands $NAME in arguments, and turns $$ into $. It also writes the command to the unit's file and reads it back at a
-// reload, which may come even before the first start. Systemd 252 then wrongly keeps the backslash of \$ and \;. (The newer
-// ExecStartEx, which can turn expansion off, is not read back at all.) Such a command is passed directly only if the script
-// would be too long and PID 1 never restarts the unit.
+// Arguments that contain $ or ; do not pass through systemd intact. It expands $NAME, and systemd 252 corrupts the escaped
+// forms when it rereads the unit file at a daemon-reload. (ExecStartEx can disable expansion, but is lost at a reload.) So
+// these commands are encoded in a shell script. The exception is a script that is too long, for a unit that systemd never
+// restarts: then each $ is just escaped as $$.
 func execStartFor(path string, argv []string, spec workload.Spec) execStart {
 	marked := slices.ContainsFunc(argv, workload.HasSecretMark)
 	if !marked && !strings.ContainsAny(strings.Join(argv, ""), "$;") {
@@ -49,7 +48,8 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 		}
 	}
 
-	// Secrets reach the arguments through variables, which are unset before the exec.
+	// Secrets in arguments arrive as environment variables. The script first expands them into its argument list, and then
+	// unsets them, so that the program does not inherit them.
 	words, hidden := shellQuote(path), ""
 	for _, arg := range argv[1:] {
 		words += " " + workload.ReplaceMarks(shellQuote(arg), func(name string) string {

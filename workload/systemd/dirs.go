@@ -37,8 +37,8 @@ type dirs struct {
 
 	// These fields are set if data_dir was moved.
 	earlierApps []string // former parents of the copies' directories, relative to /var/lib
-	movedApps   string   // absolute parent of the copies' directories that moved with data_dir
-	earlierTags []string // unit name tags (see dataDirTag) of earlier data_dir paths, from the unit records
+	movedApps   string   // absolute path of the apps directory that was moved along with data_dir
+	earlierTags []string // hashes of former data_dir paths, which appear in the names of older units
 }
 
 // makeDirs makes the directories that belong to the agent. Copies may traverse data_dir to reach their own directories,
@@ -77,8 +77,9 @@ func makeDirs(dir string) (dirs, error) {
 	return d, errors.Join(os.Chmod(filepath.Dir(apps), 0o711), os.Chmod(apps, 0o711)) // the umask may have removed bits from both modes
 }
 
-// copySELinuxLabel gives a directory the SELinux label of data_dir, if that label comes from ganglion's own SELinux module.
-// A new directory would otherwise inherit the label of /var/lib, under which PID 1 may not move its content.
+// copySELinuxLabel gives a directory the SELinux label of data_dir, if ganglion's SELinux policy has set that label. For
+// units with DynamicUser=, systemd moves state directories to /var/lib/private. SELinux would deny that move under the
+// default label of /var/lib.
 func copySELinuxLabel(dataDir, dir string) {
 	const name = "security.selinux"
 	label := make([]byte, 256)
@@ -87,7 +88,8 @@ func copySELinuxLabel(dataDir, dir string) {
 	}
 }
 
-// findEarlierDataDirTags collects the tags of earlier paths of data_dir from the recorded units.
+// findEarlierDataDirTags lets the driver recognize units that it started before data_dir was moved. Each unit name contains
+// a hash of the data_dir path. This collects all hashes in the saved unit records that differ from the current one.
 func (d *dirs) findEarlierDataDirTags(currentTag string) error {
 	entries, err := os.ReadDir(d.units)
 	for _, e := range entries {
@@ -106,9 +108,9 @@ func unitOfFile(file string) string {
 	return file
 }
 
-// appsBelowVarLib returns the parent of the copies' directories, relative to /var/lib. That is data_dir/apps if data_dir is
-// below /var/lib and on the same file system, which PID 1 needs to rename directories. Otherwise it is in a separate
-// directory named after a hash of data_dir.
+// appsBelowVarLib returns the directory that holds the copies' data, relative to /var/lib. systemd requires state
+// directories to be under /var/lib, and on the same file system so that it can rename them. If data_dir meets both
+// conditions, the result is data_dir/apps. Otherwise it is ganglion-HASH/apps.
 func appsBelowVarLib(dir string) string {
 	rel, err := filepath.Rel(varLib, dir)
 	if err == nil && rel != "." && filepath.IsLocal(rel) && !strings.HasPrefix(rel, "private/") && sameFileSystem(varLib, dir) {
@@ -133,9 +135,8 @@ func (d dirs) copyDir(id workload.CopyID) string {
 	return filepath.Join(varLib, d.stateDirectoryName(id))
 }
 
-// makeCopyDir makes a copy's directory, with STATE_DIR and the volumes in it, if they are missing. It sets no owner:
-// only PID 1 knows the copy's user, and PID 1 changes the owner of everything in a state directory that has another
-// owner.
+// makeCopyDir creates a copy's directory, with STATE_DIR and the volumes inside, if they are missing. It leaves ownership to
+// systemd, which chooses the copy's uid and chowns the whole directory when the unit starts.
 func (d dirs) makeCopyDir(spec workload.Spec) error {
 	id := spec.ID
 	if err := d.relocateCopyDir(id); err != nil {
@@ -191,14 +192,14 @@ func (d dirs) makeCopyDir(spec workload.Spec) error {
 
 const (
 	nobody = 65534
-	// unusedID is a uid that no user has. It must lie outside systemd's range for dynamic users. Otherwise PID 1 would
-	// assign it to the copy whose directory it owns, and would not change the owners of the files inside.
+	// unusedID is a placeholder uid that no user has. Giving a copy's directory to it makes systemd chown all files inside.
+	// It must be outside the DynamicUser= range, or systemd would run the copy under this uid and skip the chown.
 	unusedID = 65533
 )
 
-// preventIDMapping changes the owner of a stopped copy's directory, so that PID 1 chowns it to the private user at the
-// next start. From systemd 257 on, a directory of root or nobody gets an id-mapped mount instead. That mount is noexec,
-// and the bind mounts of volumes lack the mapping, so the copy could not enter them.
+// preventIDMapping keeps systemd from giving a copy an id-mapped mount of its directory. Such a mount is noexec, and leaves
+// the copy's volumes inaccessible. systemd 257 and later use one if the directory is owned by "root" or "nobody". Changing
+// the owner to an unused uid makes systemd chown the files instead. The copy must be stopped.
 func (d dirs) preventIDMapping(spec workload.Spec) error {
 	if spec.User != "" || spec.Container != nil {
 		return nil
@@ -211,8 +212,8 @@ func (d dirs) preventIDMapping(spec workload.Spec) error {
 	return os.Lchown(dir, unusedID, unusedID)
 }
 
-// makeOwnedDir makes the subdirectory name of a copy's directory, if it is missing, with the same owner as dir. It
-// refuses a symlink in place of a volume: a copy may have made it, and PID 1 would follow it as root.
+// makeOwnedDir creates a missing subdirectory in a copy's directory, with the same owner as that directory. It fails if a
+// volume's directory has been replaced by a symlink. The copy may have planted that, and systemd would follow it as root.
 func makeOwnedDir(dir *os.Root, name string) error {
 	err := dir.Mkdir(name, 0o700)
 	if errors.Is(err, fs.ErrExist) {
@@ -286,7 +287,7 @@ func (d dirs) recordFile(unit string) string { return filepath.Join(d.units, uni
 // envFile returns the path of a unit's environment file. PID 1 reads it at each start, even while no agent runs.
 func (d dirs) envFile(unit string) string { return filepath.Join(d.units, unit+".env") }
 
-// keeperSocket returns the path of the socket on which a unit's keeper (see package keeper) takes orders.
+// keeperSocket returns the path of the control socket of the process that supervises a singleton copy in the given unit.
 func (d dirs) keeperSocket(unit string) string { return filepath.Join(d.units, unit+".orders") }
 
 func (d dirs) writeRecord(unit string, r unitRecord) error {
@@ -327,7 +328,7 @@ func (d dirs) removeUnitFiles(unit string) {
 	_ = os.RemoveAll(filepath.Join(runtimeUnits, unit+".d"))   // drop-ins that suspend restarts, change the stop signal or keep the CPU limit
 }
 
-// removeUnitFilesExcept removes the files of all units that are not in running.
+// removeUnitFilesExcept deletes the saved files of all units except those in the given set.
 func (d dirs) removeUnitFilesExcept(running map[string]bool) error {
 	entries, err := os.ReadDir(d.units)
 	if err != nil {

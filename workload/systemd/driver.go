@@ -26,7 +26,8 @@ import (
 type Config struct {
 	Dir  string // the agent's data_dir
 	Host string // name of this host, which copies get as GANGLION_HOST
-	// Keeper is the command line of keeper.Run, which supervises a copy under a lease. If empty, no such copy can run.
+	// Keeper is the command line of the helper process that stops a singleton copy when its lease expires (keeper.Run). If
+	// it is empty, singletons cannot be started.
 	Keeper []string
 	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
 	Guard []string
@@ -39,7 +40,7 @@ type Config struct {
 	Collector []string
 	// InUse reports whether a running agent uses dir as its data_dir. Nil means that none does.
 	InUse  func(dir string) bool
-	Main   bool         // the agent is the host's main one; see secretfiles.Roots
+	Main   bool         // false for an additional agent on the same host; see secretfiles.Roots
 	Logger *slog.Logger // default: none
 }
 
@@ -73,7 +74,7 @@ type Driver struct {
 	ownsOutput bool
 	bus        *bus
 	oomLog     *program.OOMLog
-	wg         sync.WaitGroup // goroutines that kill orphans or follow keepers
+	wg         sync.WaitGroup // goroutines that kill orphans, or read status updates of singleton copies
 	unloading  sync.WaitGroup // goroutines that unload ended units; they need the bus
 
 	freezer *restartFreezer
@@ -100,7 +101,7 @@ type copySlot struct {
 	gate    pauses.Gate            // serializes pauses with starts and stops; enter it before locking mu
 }
 
-// setCurrentUnit makes h the slot's current unit. The caller holds the lock.
+// setCurrentUnit makes h the copy's current unit. The caller holds the copy's mutex.
 func (s *copySlot) setCurrentUnit(h *handle) {
 	s.live = h
 	s.current.Store(h)

@@ -30,17 +30,19 @@ func (d *Driver) readOrRebuildSpec(ctx context.Context, u listedUnit, id workloa
 	if err != nil {
 		return spec, n
 	}
-	if stringProp(props, "Type") == launcherType { // a copy of an image; its launch file has the rest of the spec
+	if stringProp(props, "Type") == launcherType { // the unit runs a container; the rest of its spec is in its .launch file
 		spec.Container, spec.SelfHeal = &workload.Container{}, stringProp(props, "Restart") == restartAlways
 		return spec, n
 	}
 	if stringProp(props, "KillMode") == keeperKillMode {
-		spec.Lease = &workload.Lease{} // a placeholder: the keeper process has the real lease
+		spec.Lease = &workload.Lease{} // placeholder; the copy's supervising process will report the real lease
 		return spec, n
 	}
 
 	spec.Env = declaredEnvOfProcess(int(serviceStateOf(props).mainPID))
-	spec.SelfHeal = stringProp(props, "Restart") == restartAlways && spec.Env != nil // without the process's environment, a restart by PID 1 would get none
+	// SelfHeal makes the driver rewrite the unit's environment file from spec.Env. Leave it off if the environment could not
+	// be read, or the variables would be lost.
+	spec.SelfHeal = stringProp(props, "Restart") == restartAlways && spec.Env != nil
 	return spec, n
 }
 
@@ -59,8 +61,8 @@ func (d *Driver) expectedPaths(id workload.CopyID) program.Home {
 	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
 }
 
-// belongsToOtherAgent reports whether a unit belongs to another running agent, whose data_dir
-// this one was copied from.
+// belongsToOtherAgent reports whether a unit in our records was really started by another agent that is still running. That
+// happens if our data_dir was created by copying that agent's data_dir.
 func (d *Driver) belongsToOtherAgent(ctx context.Context, unit string, id workload.CopyID) bool {
 	if tagInUnitName(unit) == d.tag {
 		return false

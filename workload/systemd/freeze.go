@@ -40,7 +40,7 @@ type restartFreezer struct {
 	bus   *bus
 	slots func() []*copySlot
 
-	mu     sync.Mutex // serializes calls of restartFreezer.set
+	mu     sync.Mutex // serializes changes to the set of frozen apps
 	frozen atomic.Pointer[func(app string) bool]
 }
 
@@ -75,12 +75,13 @@ func (f *restartFreezer) awaitStarts() (any bool) {
 	return any
 }
 
-// maxApplyRounds limits the rounds of restartFreezer.apply. A drop-in that PID 1 never read takes two rounds: it is removed
-// first, and then written again.
+// maxApplyRounds limits the attempts to change Restart= by drop-in files. A drop-in that PID 1 never read takes two
+// attempts: it is removed first, and then written again.
 const maxApplyRounds = 3
 
-// apply sets Restart= of all self-healing units according to the freeze. It compares with PID 1's state, because an
-// earlier agent process may have died between writing a drop-in and the reload.
+// apply updates all units that systemd normally restarts: Restart=no if an operator has frozen the app, and Restart=always
+// otherwise. It asks systemd for the current values and does not trust the drop-in files, because an earlier agent may have
+// died before its daemon-reload.
 func (f *restartFreezer) apply(ctx context.Context, frozen func(app string) bool) error {
 	for range maxApplyRounds {
 		var errs []error
@@ -109,8 +110,8 @@ func (f *restartFreezer) apply(ctx context.Context, frozen func(app string) bool
 	return errors.New("the drop-ins have no effect on Restart= after a reload")
 }
 
-// setRestartPolicy adds or removes a unit's drop-in so that Restart= becomes want. It reports
-// whether PID 1 must reload.
+// setRestartPolicy changes a unit's Restart= to the given value, by adding or removing a drop-in file. It reports whether a
+// daemon-reload is needed.
 func (f *restartFreezer) setRestartPolicy(ctx context.Context, h *handle, want string) (changed bool, err error) {
 	is, err := f.bus.restartPolicyOf(ctx, h.unit)
 	if err != nil || is == want {

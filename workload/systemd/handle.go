@@ -40,7 +40,9 @@ type handle struct {
 	ended   chan struct{} // closed when the unit has ended, or the driver stops watching it
 	started chan string   // the result of the start job
 
-	keeperInstance atomic.Pointer[workload.Instance] // the instance that the unit's keeper started last; nil without a keeper
+	// For a singleton, the copy's current process; the unit's main process is then only its supervisor. It is nil for other
+	// copies.
+	keeperInstance atomic.Pointer[workload.Instance]
 
 	mu       sync.Mutex // guards the fields below
 	track    exitTracker
@@ -48,7 +50,7 @@ type handle struct {
 	stopping bool // a Stop is under way, so remaining processes get their grace period
 	finished bool
 	kept     bool // the unit has ended, and stays loaded until unloadEndedUnit
-	released bool // the driver stopped watching the unit before it saw the last exit
+	released bool // the driver stopped watching before the unit had ended
 }
 
 func (d *Driver) newHandle(unit string, spec workload.Spec, n int) *handle {
@@ -160,7 +162,8 @@ func (h *handle) setInstance(p processID, start int) {
 	if !h.spec.SelfHeal {
 		return
 	}
-	// Prepare the start number for a restart by PID 1.
+	// Write the next value of the start counter, GANGLION_START, to the environment file now. systemd may restart the copy
+	// without involving the agent.
 	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, h.d.dirs.login(h.spec), start+1)); err != nil {
 		h.d.log.Warn("environment of the next start", "unit", h.unit, "error", err)
 	}
@@ -179,13 +182,13 @@ func (h *handle) onPropertiesChanged(iface string, props map[string]dbus.Variant
 	}
 }
 
-// deliverExit sends an exit to the handle's channel, and finishes the handle unless PID 1 has restarted the copy. The
-// caller holds the lock.
+// deliverExit sends an exit status to the Exited channel. Unless systemd has restarted the copy, it then closes the channel
+// and stops watching the unit. The caller holds the lock.
 func (h *handle) deliverExit(r exitReport) {
 	if r.exit.OOM.Killed {
 		r.exit.OOM.Limit = h.spec.Memory // assume the copy's own limit, unless the kernel's log shows otherwise
 	}
-	if h.spec.Lease == nil { // with a lease the process is a keeper, and keeper.Handle explains the exit
+	if h.spec.Lease == nil { // for a singleton, keeper.Handle does the OOM check instead
 		r.exit = h.d.oomLog.Explain(r.exit, h.unit, h.spec.Memory, h.inst.Pid)
 	}
 
@@ -276,9 +279,8 @@ func (h *handle) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// Stop implements workload.Handle. PID 1 is asked to stop the unit. From then on
-// it restarts nothing, and it sends the signal to all processes of the copy. The
-// agent enforces the grace period.
+// Stop implements workload.Handle. It asks systemd to stop the unit, which sends the signal to all of the copy's processes
+// and disables automatic restarts. The agent itself kills the processes when the grace period is over.
 func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	defer h.d.interruptPause(h.spec.ID, pauses.ErrStopped)()
 	h.mu.Lock()

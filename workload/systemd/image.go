@@ -24,8 +24,8 @@ const launcherType = "notify"
 // environment, secrets included.
 func launcherTaskFilePath(unit string) string { return filepath.Join(secretEnvDir, unit+".launch") }
 
-// prepareImage prepares a start or a command for a spec with an image. The unit runs as root and has no sandbox, because
-// the launcher or the keeper mounts the image and drops the privileges.
+// prepareImage prepares a unit that runs a container, or a command inside one. The unit runs as root without systemd's
+// sandboxing, because its first process is a ganglion helper that mounts the image and then drops privileges.
 func prepareImage(d *Driver, spec workload.Spec, argv []string) (*preparedStart, error) {
 	if len(d.cfg.Launcher) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("an image needs a launcher: %w", workload.ErrNoHelpers)}
@@ -105,6 +105,5 @@ func (p *preparedStart) launcherError(unit string) error {
 	return nil
 }
 
-// SetNeighbours sets the source of the names that are listed in the /etc/hosts files of copies that run images; see
-// container.Host.SetNeighbours.
+// SetNeighbours sets the provider of the entries for each container's /etc/hosts file. See container.Host.SetNeighbours.
 func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }

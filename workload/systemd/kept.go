@@ -17,7 +17,7 @@ type oneShotUnit struct {
 	name    string
 	results chan string   // receives the result of the start job
 	ended   chan struct{} // signalled when the unit may have ended
-	started func()        // called when a systemd job of the unit ends; it must not block
+	started func()        // called when a systemd job, normally the unit's start job, completes; must not block
 }
 
 func newOneShotUnit(b *bus, name string) *oneShotUnit {
@@ -30,8 +30,8 @@ func (k *oneShotUnit) run(ctx context.Context, props []property) (result string,
 	k.bus.watch(k.name, k)
 	defer k.bus.unwatch(k.name)
 
-	// Repeat a request whose answer was lost. That is safe, because the unit stays loaded after its end, so PID 1 cannot run
-	// it twice.
+	// Resend the request if the connection broke before the reply. The command cannot run twice: if the first request got
+	// through, the unit still exists, even after exiting, and systemd answers UnitExists.
 	for err = k.bus.submitTransientUnit(ctx, k.name, props); isConnectionLost(err) && ctx.Err() == nil; {
 		err = k.bus.submitTransientUnit(ctx, k.name, props)
 	}

@@ -19,35 +19,36 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// Timeouts for a new keeper to start its copy, and for an adopted keeper to answer. They are long enough for an
-// overloaded machine, because killing a keeper also kills its copy.
+// Timeouts for the lease keeper, the process that supervises a singleton copy: one for a new process to start the copy, and
+// one for an adopted process to answer. They are generous, because on a timeout the process is killed together with its
+// copy.
 const (
 	keeperStartTimeout  = 10 * time.Second
 	keeperAnswerTimeout = 5 * time.Second
 )
 
-// keeperGrace is the grace period of a copy when PID 1 stops the copy's keeper.
+// keeperGrace is how long a singleton copy may take to exit when systemd stops its unit. It ends before systemd's own stop
+// timeout.
 const keeperGrace = unitStopTime - 5*time.Second
 
-// keeperCaps are the capabilities of a keeper, which PID 1 starts as the copy's user. They let it become root, and start
-// and kill the copy as the original user.
+// keeperCaps are the capabilities of the process that supervises a singleton copy. systemd starts that process as the copy's
+// user. It needs them to switch itself to root, to start the copy unprivileged, and to kill it.
 const keeperCaps = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_KILL | 1<<unix.CAP_SYS_NICE
 
-// keeperKillMode is the KillMode= of units whose main process is a keeper. It identifies such a unit, unless the unit is a
-// container launcher's (see launcherType), which may have the same mode.
+// keeperKillMode is the KillMode= of units that run a singleton copy. If a unit's record is lost, the driver recognizes a
+// singleton by this value. Container units can have the same value, so check for those first (see launcherType).
 const keeperKillMode = "mixed"
 
-// keeperProps returns the copy's properties with a keeper as the main process. PID 1
-// starts the keeper in the copy's sandbox, and kills the rest of the unit when the
-// keeper ends (KillMode=mixed). Stopping the unit signals only the keeper, which
-// signals the copy.
+// keeperProps adapts a copy's unit properties for a singleton. The unit's main process becomes the lease keeper, which runs
+// in the copy's sandbox and starts the copy as its child. With KillMode=mixed, stopping the unit signals only that main
+// process, which then stops the copy. When the main process exits, systemd kills all others.
 func keeperProps(props []property, argv []string, spec workload.Spec, orders *os.File) []property {
 	changed := []property{
 		prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})}),
 		prop("StandardInputFileDescriptor", dbus.UnixFD(orders.Fd())),
 		prop("KillMode", keeperKillMode),
 		prop("Restart", restartNo),
-		prop("OOMPolicy", "continue"), // the keeper restarts the copy after an OOM kill
+		prop("OOMPolicy", "continue"), // keep the unit up after an OOM kill; its main process restarts the copy
 	}
 	if spec.Container != nil {
 		changed = append(changed, prop("Type", "exec"))
@@ -62,8 +63,8 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 	return append(kept, changed...)
 }
 
-// startUnderKeeper starts a unit whose process is a keeper, and has the keeper start
-// the copy. The caller holds the slot's lock.
+// startUnderKeeper starts a singleton copy. It first starts a unit that runs a lease keeper, the process that will stop the
+// copy when its lease expires. It then asks that process to run the copy. The caller holds s.mu.
 func (d *Driver) startUnderKeeper(ctx context.Context, s *copySlot, spec workload.Spec, n int) (workload.Handle, error) {
 	if len(d.cfg.Keeper) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("a singleton needs a keeper: %w", workload.ErrNoHelpers)}
@@ -85,12 +86,14 @@ func (d *Driver) startUnderKeeper(ctx context.Context, s *copySlot, spec workloa
 	defer orders.Close()
 
 	props := append(keeperProps(p.props, d.cfg.Keeper, spec, orders), prop("Description", unitDescription(spec, n)))
-	spec.SelfHeal = false // the keeper restarts the copy, so PID 1 must not
+	spec.SelfHeal = false // disable restarts by systemd; only the process that enforces the lease may restart
 	h, err := d.startUnit(ctx, s, unit, spec, n, props)
 	if err != nil {
 		return nil, err
 	}
-	orders.Close() // close the agent's descriptor, so that connections fail if the keeper exits
+	// Close our duplicate of the listening socket. If the unit's process dies, requests to it then fail at once instead of
+	// hanging.
+	orders.Close()
 
 	ctx, cancel := context.WithTimeout(ctx, keeperStartTimeout)
 	defer cancel()
@@ -116,7 +119,8 @@ func (d *Driver) keeperClient(unit string) *keeper.Client {
 	return keeper.NewClient(d.dirs.keeperSocket(unit))
 }
 
-// keeperProgram returns the program for a keeper to run. Its environment bypasses PID 1, so it needs no file.
+// keeperProgram describes the copy's program for the lease keeper process that will run it. The description includes the
+// environment, so the unit needs no EnvironmentFile=.
 func (d *Driver) keeperProgram(p *preparedStart, spec workload.Spec) keeper.Program {
 	if c := p.image; c != nil {
 		return keeper.Program{Image: c.plan, Argv: spec.RevealAll(c.argv), Env: c.environ(d, spec), Plain: true, Grace: keeperGrace}
@@ -128,12 +132,13 @@ func (d *Driver) keeperProgram(p *preparedStart, spec workload.Spec) keeper.Prog
 	}
 }
 
-// followKeeper returns the handle of a copy whose keeper is the main process of h's unit.
+// followKeeper returns the handle for a singleton copy, given the handle of its unit. It starts a goroutine that updates the
+// new handle from the status reports of the copy's supervising process.
 func (d *Driver) followKeeper(h *handle, spec workload.Spec, watch *keeper.Watch, st keeper.Status) workload.Handle {
 	k := keeper.NewHandle(keeper.HandleConfig{
 		Spec: spec, Client: d.keeperClient(h.unit), Watch: watch, Process: keeperUnit{h},
 		Began: func(i workload.Instance) { h.keeperInstance.Store(&i) },
-		Explain: func(e workload.Exit, pid int) workload.Exit { // the keeper shares the copy's memory limit, so either may be the OOM victim
+		Explain: func(e workload.Exit, pid int) workload.Exit { // the copy and its supervisor share one memory limit, so either may be the OOM victim
 			return d.oomLog.Explain(e, h.unit, spec.Memory, pid, h.Instance().Pid)
 		},
 	}, st)
@@ -152,7 +157,8 @@ func (d *Driver) followKeeper(h *handle, spec workload.Spec, watch *keeper.Watch
 	return &leasedHandle{Handle: k, unit: h}
 }
 
-// copyInstance returns the instance of the copy itself. It differs from h.Instance if the unit's main process is a keeper.
+// copyInstance describes the process that runs the app. That is normally the unit's main process. For a singleton, the main
+// process is a supervisor, and this returns its child.
 func (h *handle) copyInstance() workload.Instance {
 	if i := h.keeperInstance.Load(); i != nil {
 		return *i
@@ -160,7 +166,7 @@ func (h *handle) copyInstance() workload.Instance {
 	return h.Instance()
 }
 
-// keeperUnit implements keeper.Process for the unit of a keeper.
+// keeperUnit adapts a unit's handle to the interface keeper.Process. The unit's main process supervises a singleton copy.
 type keeperUnit struct{ *handle }
 
 func (u keeperUnit) Ended() <-chan struct{} { return u.ended }
@@ -173,9 +179,8 @@ func (u keeperUnit) Released() bool {
 
 func (u keeperUnit) End(ctx context.Context) error { return u.stop(ctx, unix.SIGKILL, 0) }
 
-// adoptKeeper makes the handle of an adopted unit whose process is a keeper. If
-// the keeper has no copy or does not answer, it kills the whole unit and returns
-// nil.
+// adoptKeeper reconnects to the process that supervises a singleton copy in an adopted unit, and returns the copy's handle.
+// If that process does not answer or no longer runs a copy, it kills the whole unit and returns nil.
 func (d *Driver) adoptKeeper(ctx context.Context, h *handle) (workload.Handle, error) {
 	ask, cancel := context.WithTimeout(ctx, keeperAnswerTimeout)
 	defer cancel()

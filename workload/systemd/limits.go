@@ -27,13 +27,14 @@ func cpuQuotaUSec(spec workload.Spec) uint64 {
 	return max(uint64(math.Round(spec.CPU*1e6/quotaStep))*quotaStep, minQuota)
 }
 
-// quotaFile is the drop-in with a copy's CPU limit. A throttle overrides it, because PID 1 writes that to
-// 50-CPUQuota.conf, which sorts later.
+// quotaFile is the name of the drop-in file with a copy's declared CPU limit. It sorts before 50-CPUQuota.conf, where
+// systemd saves a limit that is changed at runtime, so throttling can override it.
 const quotaFile = "10-cpu.conf"
 
-// quotaDropIn returns the drop-in that preserves a copy's CPU limit across a daemon-reload, or "" if none is needed. PID
-// 1 rounds a quota set over the bus down to whole percents, and reads that back at a reload: 0.125 becomes 0.12, and
-// below 0.01 the limit is lost. A drop-in may have hundredths of a percent; an older systemd ignores that second line.
+// quotaDropIn returns the text of a drop-in that preserves a copy's exact CPU limit, or "" if the limit is a whole
+// percentage. At a daemon-reload, systemd rounds a quota that was set over D-Bus down to whole percents: 12.5% becomes 12%,
+// and 0.5% is lost. The drop-in sets CPUQuota= twice: first rounded up, for older systemd versions that reject fractions,
+// and then exactly.
 func quotaDropIn(spec workload.Spec) string {
 	if spec.CPU <= 0 || cpuQuotaUSec(spec)%percent == 0 {
 		return ""

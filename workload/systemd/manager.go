@@ -34,7 +34,7 @@ func (b *bus) submitTransientUnit(ctx context.Context, unit string, props []prop
 	return b.call(ctx, "StartTransientUnit", []any{unit, "fail", props, []aux{}}, &job)
 }
 
-// launch submits a unit and waits for the result of its start job on done.
+// launch asks systemd to start a transient unit, and waits until the result of the start job arrives on the given channel.
 func (b *bus) launch(ctx context.Context, unit string, props []property, done <-chan string) (string, error) {
 	if err := b.submitTransientUnit(ctx, unit, props); err != nil {
 		return "", err
@@ -124,7 +124,7 @@ func (l listedUnit) state() unitState { return unitState{active: l.Active, sub: 
 // at the request of an agent that has died.
 func (l listedUnit) ended() bool { return l.state().exited() || l.state().isStopped() && l.JobID == 0 }
 
-// endWatcher is a watcher that closes done when its unit has stopped.
+// endWatcher is a unitWatcher that closes a channel when its unit has stopped.
 type endWatcher struct {
 	done chan struct{}
 	over bool // the done channel is closed; only the goroutine that reads the bus uses this

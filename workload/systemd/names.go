@@ -25,9 +25,8 @@ const (
 	nonceLen        = 8
 )
 
-// unitName returns a new name of the form ganglion-<app>-<n>-<version8>-<incarnation>.service. The incarnation consists
-// of the tag of the data directory, so that no agent adopts another's copies, and a random number, so that no two starts
-// share a unit.
+// unitName returns a new name of the form ganglion-<app>-<n>-<version8>-<hash><random>.service. The hash of the data_dir
+// path keeps agents from adopting each other's copies. The random part gives every start a unit of its own.
 func (d *Driver) unitName(spec workload.Spec) string {
 	version := versionForUnitName(spec.Version)
 	return unitPrefix + spec.ID.App + "-" + strconv.Itoa(spec.ID.N) + "-" + version + "-" + d.tag + nonce() + unitSuffix
@@ -50,7 +49,7 @@ func versionForUnitName(v string) string {
 	return v
 }
 
-// parseUnitName returns the copy that a unit runs, if the unit has the given tag.
+// parseUnitName returns the copy that a unit runs, if the unit's name contains the given data_dir hash.
 func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
 	name, ok1 := strings.CutPrefix(unit, unitPrefix)
 	name, ok2 := strings.CutSuffix(name, unitSuffix)

@@ -72,8 +72,8 @@ func (h *handle) isKeptForExitStatus() bool {
 	return h.kept
 }
 
-// adoptEndedUnit reads the exit status of a run-once copy that ended while no agent ran, and reports whether its unit stays
-// loaded. If the copy has several ended units, only the latest is reported. If another of its units is running, none is.
+// adoptEndedUnit collects the exit status of a run-once copy that finished while the agent was down. It reports whether the
+// unit stays loaded. The status is discarded if the same copy has another unit that ran later or is still running.
 func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, err error) {
 	id, _ := d.copyOfUnit(u.Name)
 	spec, n := d.readOrRebuildSpec(ctx, u, id)

@@ -19,12 +19,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
-// openOutput returns the properties that connect a unit's stdout and stderr to the copy's output, and a function to call
-// after the launch. Pipes are passed both by descriptor and by path. PID 1 prefers the descriptors, which are open for
-// reading too, but systemd 252 closes them at the first exit and opens the paths for each restart.
+// openOutput returns the unit properties that direct stdout and stderr to the copy's logs. Call the returned function after
+// starting the unit. Pipes are passed as open descriptors, in read-write mode so that the copy never gets SIGPIPE. Their
+// paths are passed too, because systemd 252 drops the descriptors at the first exit and needs the paths for restarts.
 func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
 	if c := s.prep.spec.Streams; c != nil {
-		s.piped = true // there is no log file whose owner chownOutput would have to change
+		s.piped = true // output goes to the caller's streams, so there are no log files to chown
 		return streamProps(*c), func() {}, nil
 	}
 
@@ -49,8 +49,8 @@ func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done fu
 	), done, nil
 }
 
-// chownOutput gives output files to the copy's user, so that the copy can reopen /dev/stdout. The uid of a private user
-// is known only once the copy runs. Pipes need no owner.
+// chownOutput makes the copy's user the owner of its log files, so that the copy can reopen /dev/stdout. This must wait
+// until the copy runs, because with DynamicUser= the uid is not known earlier. Pipes need no chown.
 func (s *copySlot) chownOutput(d *Driver, pid int) {
 	uid, gid, ok := ownerOf(pid)
 	if !ok || s.piped {
@@ -71,7 +71,8 @@ func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
 	if err != nil {
 		return err
 	}
-	if h := s.current.Load(); h == nil || h.hasEnded() { // taking the slot's lock would make a concurrent Forget skip its work
+	// Do not lock s.mu here. Driver.Forget gives up if that mutex is held, and would leave the ended unit loaded.
+	if h := s.current.Load(); h == nil || h.hasEnded() {
 		d.out.Release(id)
 		return d.dirs.containers.Remove(id)
 	}
@@ -92,7 +93,9 @@ const collectorStopTime = 5 * time.Second
 func (c collectorStarter) start(ctx context.Context) error {
 	argv := append(slices.Clone(c.argv), c.dir)
 	started := make(chan string, 1)
-	started <- "" // do not wait for the job: the output store detects when the collector runs
+	// Supply a dummy result, so that the call below does not wait for the unit to start. The caller polls for the collector
+	// itself.
+	started <- ""
 	_, err := c.bus.launch(ctx, collectorPrefix+c.tag+nonce()+unitSuffix, []property{
 		prop("Description", "ganglion output collector"),
 		prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})}),

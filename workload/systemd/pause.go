@@ -46,7 +46,8 @@ func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
 	}}, nil
 }
 
-// processesToPause describes the unit's processes for a pause. main is the pid of the unit's main process.
+// processesToPause returns which of the unit's processes to pause: its whole cgroup, except for the process that supervises
+// a singleton copy.
 func (h *handle) processesToPause(group string, main int) pauses.Part {
 	part := pauses.Part{Group: group}
 	if h.spec.Lease != nil {
@@ -55,7 +56,8 @@ func (h *handle) processesToPause(group string, main int) pauses.Part {
 	return part
 }
 
-// resolveUnitCgroups replaces the unit names in a pause task by the units' cgroup directories. It drops the units that have ended.
+// resolveUnitCgroups replaces the unit names in a pause request by the units' cgroup directories. It drops the units that
+// have ended.
 func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Task) error {
 	units := task.Parts
 	task.Parts = nil
@@ -86,8 +88,8 @@ func serviceCgroupDir(service map[string]dbus.Variant) string {
 	return ""
 }
 
-// startPauseGuard implements pauses.StartGuard. The guard is a unit, so that no signal to the agent's
-// unit reaches it.
+// startPauseGuard starts the helper process that pauses and resumes copies; it implements pauses.StartGuard. The helper gets
+// a systemd unit of its own, so that it survives if the agent's unit is stopped or killed.
 func (d *Driver) startPauseGuard(ctx context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
@@ -106,7 +108,7 @@ func (d *Driver) startPauseGuard(ctx context.Context, socket *os.File) (kill fun
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = d.bus.kill(ctx, unit, "all", sigkill) // the guard has usually exited already
+		_ = d.bus.kill(ctx, unit, "all", sigkill) // ignore the error: the helper process has usually exited already
 	}, err
 }
 
@@ -119,8 +121,8 @@ func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
 	return s.gate.Interrupt(why)
 }
 
-// resumeIfLeftPaused resumes an adopted unit that stayed paused because the pause's guard process was killed together with
-// the last agent. It does not undo an operator's systemctl freeze.
+// resumeIfLeftPaused resumes an adopted unit that the previous agent paused and never resumed. That happens if both the
+// agent and its pause helper process were killed. It does not undo an operator's `systemctl freeze`.
 func (h *handle) resumeIfLeftPaused(service, unit map[string]dbus.Variant) {
 	part := h.processesToPause(serviceCgroupDir(service), int(serviceStateOf(service).mainPID))
 	byOperator := strings.HasPrefix(stringProp(unit, "FreezerState"), "fr") // matches "freezing" and "frozen", also with the suffix "-by-parent"
@@ -129,7 +131,8 @@ func (h *handle) resumeIfLeftPaused(service, unit map[string]dbus.Variant) {
 	}
 }
 
-// leasedHandle is the handle of a copy that runs under a lease, supervised by a keeper.
+// leasedHandle is the handle of a singleton copy, which may run only while it holds a lease. The unit's main process
+// enforces that, and runs the copy as its child.
 type leasedHandle struct {
 	*keeper.Handle
 	unit *handle

@@ -53,7 +53,9 @@ func (d *Driver) trackDataLocations() {
 			d.dirs.addEarlierAppsDir(p.Apps)
 		}
 	}
-	if len(d.dirs.earlierTags) > 0 { // data_dir was moved, perhaps under a release that wrote no places.json
+	// Some units were started under a different data_dir path. Older releases kept no history of paths, so also look for the
+	// old location in the units' environment files.
+	if len(d.dirs.earlierTags) > 0 {
 		envs, _ := filepath.Glob(filepath.Join(d.dirs.units, unitPrefix+"*.env"))
 		for _, env := range envs {
 			d.dirs.addEarlierAppsDir(appsDirInEnvFile(env))

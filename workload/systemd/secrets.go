@@ -20,9 +20,9 @@ func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
 
 // secretOwners implements secretfiles.Users.
 //
-// PID 1 picks the id of a private user when a unit of that user starts, and frees it when the last one ends. A copy's
-// secrets need the id before its start, and no other service may get the id while the files exist. So a unit without a
-// process reserves the user for that time.
+// With DynamicUser=, systemd allocates a uid only while some unit of that user is active. But secret files must be chowned
+// before the copy starts, and the uid must not go to another service while they exist. To hold the uid for that long, the
+// driver keeps a placeholder unit with the same user active.
 type secretOwners struct {
 	bus *bus
 	tag string
@@ -46,7 +46,7 @@ func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid
 	}
 	var id uint32
 	if err := o.bus.call(ctx, "LookupDynamicUserByName", []any{name}, &id); err != nil {
-		if spec.User = name; checkUser(name) == nil { // PID 1 prefers a user of the host with that name
+		if spec.User = name; checkUser(name) == nil { // systemd allocates no dynamic uid if a regular account of that name exists
 			return hostUser(spec)
 		}
 		return 0, 0, fmt.Errorf("look up user %s for the secrets of %s: %w", name, spec.ID, err)

@@ -42,8 +42,8 @@ func runtimeDirProps(s workload.Settings) []property {
 	return []property{prop("RuntimeDirectory", []string{s.RuntimeDir}), prop("RuntimeDirectoryMode", uint32(0o755))}
 }
 
-// joinRuntimeDirProps returns the properties that let a check write to the runtime directory of its
-// copy. With RuntimeDirectory=, PID 1 would remove the directory at the end of the check.
+// joinRuntimeDirProps returns the properties that let a health check's unit write to the copy's runtime directory. It uses
+// ReadWritePaths= rather than RuntimeDirectory=, which would make systemd delete the directory when the check ends.
 func joinRuntimeDirProps(spec workload.Spec) []property {
 	if spec.Settings.RuntimeDir == "" || spec.User != "" { // a unit with a named user has no read-only sandbox, so it can write anyway
 		return nil

@@ -43,9 +43,8 @@ func CanThrottle(t workload.Throttle) error {
 	return errors.New("this host has no cpu controller of cgroups")
 }
 
-// Throttle implements workload.Throttler. The limits last as long as the unit,
-// across restarts by PID 1. A singleton is not throttled: its keeper is in the
-// same unit and must never be late.
+// Throttle implements workload.Throttler. The limits last as long as the unit, including restarts by systemd. Singletons
+// cannot be throttled: their unit also contains the process that must stop them promptly when their lease expires.
 func (d *Driver) Throttle(ctx context.Context, id workload.CopyID, t workload.Throttle) error {
 	s, err := d.slot(id)
 	if err != nil {

@@ -29,8 +29,9 @@ func (s serviceState) setupFailed() bool {
 	return s.code == cldExited && s.status >= firstSetupStatus && s.status <= lastSetupStatus
 }
 
-// programRan reports whether the program did run although its start job failed: it ended so soon that PID 1 saw the exit
-// before the exec. A restart also proves that, because PID 1 does not restart after a failed setup.
+// programRan reports whether the program was executed even though systemd says that the start job failed. That happens if
+// the program exits very quickly. The evidence is an exit status that is not one of systemd's setup errors, or a restart,
+// which never follows a setup error.
 func (s serviceState) programRan() bool {
 	return s.lastPID != 0 && (s.restarts > 0 || s.exitUSec != 0 && !s.setupFailed())
 }
@@ -72,9 +73,10 @@ type processID struct {
 // intermediate states, so an exit that was never seen is reported with an unknown status. A restarted process is reported
 // only once it runs.
 type exitTracker struct {
-	firstStart    int  // start number of the unit's first process
-	selfHeals     bool // PID 1 restarts the unit
-	hasRuntimeDir bool // the unit has a runtime directory, which PID 1 removes only after announcing its end
+	firstStart int  // how often the copy had been started, counting this unit's first process
+	selfHeals  bool // PID 1 restarts the unit
+	// The unit has a RuntimeDirectory=. systemd reports such a unit as stopped before it has removed the directory.
+	hasRuntimeDir bool
 	svc           serviceState
 	unit          unitState
 	cur           processID
@@ -86,7 +88,7 @@ type exitTracker struct {
 type exitReport struct {
 	exit      workload.Exit
 	successor processID // the restarted process; its pid is 0 if the unit has ended instead
-	start     int       // start number of the successor
+	start     int       // how often the copy has been started, counting this restart
 }
 
 // begin records the unit's latest process as the current one, after a start or an adoption.
@@ -98,8 +100,8 @@ func (t *exitTracker) begin() {
 // startNumber returns the start number of the unit's current process.
 func (t *exitTracker) startNumber() int { return t.firstStart + int(t.svc.restarts) }
 
-// observeServiceState processes a new state of the process. It drops a stale one: a reply
-// that a signal has overtaken.
+// observeServiceState records a new state of the unit's process. It ignores a state that is older than the one it has. That
+// can happen because the reply to a query may arrive after a newer D-Bus signal.
 func (t *exitTracker) observeServiceState(s serviceState, now time.Time) {
 	if s.restarts < t.svc.restarts || s.startUSec < t.svc.startUSec ||
 		(s.startUSec == t.svc.startUSec && t.svc.exitUSec != 0 && s.exitUSec == 0 && t.svc.lastPID == s.lastPID) {
@@ -120,7 +122,9 @@ func (t *exitTracker) recordExit(now time.Time) {
 	switch {
 	case t.svc.code != cldExited:
 		e.Signal = syscall.Signal(t.svc.status)
-	case t.svc.status == 0 && t.svc.oom: // a clean exit on PID 1's signal after an OOM kill is not a success
+	// systemd stopped the unit because one of its processes was OOM-killed. Report a kill, even though the main process then
+	// shut down cleanly.
+	case t.svc.status == 0 && t.svc.oom:
 		e.Signal = syscall.SIGKILL
 	default:
 		e.Code = int(t.svc.status)
@@ -165,8 +169,8 @@ func (t *exitTracker) end(now time.Time) *exitReport {
 	return &exitReport{exit: t.takeExit(now)}
 }
 
-// mayHaveEnded reports whether the unit is shown as stopped, but its end still has to be confirmed. PID 1 also shows a unit
-// as stopped on the way to a restart, and before it removes the runtime directory.
+// mayHaveEnded reports whether the unit appears stopped, but this still needs to be confirmed. systemd briefly reports
+// "stopped" in two other cases: just before a restart, and while the unit's runtime directory is still to be removed.
 func (t *exitTracker) mayHaveEnded() bool {
 	return (t.selfHeals || t.hasRuntimeDir) && !t.finished && t.cur.pid != 0 && t.unit.isStopped()
 }
@@ -180,8 +184,8 @@ func (t *exitTracker) takeExit(now time.Time) workload.Exit {
 	return e
 }
 
-// hasOrphans reports whether the first process has ended by itself and PID 1 waits
-// for other processes of the copy before it starts the next.
+// hasOrphans reports whether the copy's main process has exited but left other processes behind. systemd waits for those
+// before it restarts the unit.
 func (t *exitTracker) hasOrphans() bool {
 	return t.exit != nil && t.svc.mainPID == 0 && t.unit.active == "deactivating"
 }

@@ -27,8 +27,8 @@ const (
 	restartInterval = 10 * time.Second
 )
 
-// The default stop signal and timeout of a unit. PID 1 uses them when the host shuts down. A Stop with this signal and a
-// shorter grace period needs no change of the unit.
+// The stop signal and stop timeout that every unit is created with. systemd uses them when the host shuts down. Stopping a
+// copy with a different signal or a longer grace period requires a drop-in and a daemon-reload.
 const (
 	unitStopSignal = syscall.SIGTERM
 	unitStopTime   = 30 * time.Second
@@ -60,7 +60,8 @@ type exitStatusSet struct {
 	Signals  []int32
 }
 
-// preparedStart has the parts of a start that are the same for each start of one Spec.
+// preparedStart caches the setup work for a Spec, such as the program's path and the unit properties, so that restarts can
+// reuse it.
 type preparedStart struct {
 	spec  workload.Spec
 	path  string // path of the program to execute
@@ -107,7 +108,9 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 	p.props = append(p.props, runtimeDirProps(spec.Settings)...)
 	p.props = append(p.props, restartProps(spec)...)
 	p.props = append(p.props, unitRetentionProps(spec.Once)...)
-	if spec.MayEnd { // with RemainAfterExit=, PID 1 restarts the unit only after a failure
+	// This copy is allowed to exit successfully. RemainAfterExit= keeps systemd from restarting it in that case; failures
+	// still cause a restart.
+	if spec.MayEnd {
 		p.props = append(p.props, prop("RemainAfterExit", true))
 	}
 	return p, nil
@@ -190,8 +193,8 @@ func userProps(spec workload.Spec) []property {
 	}
 	switch spec.User {
 	case "":
-		// Where PrivateTmp= is not set, systemd 257 and later give each process a /tmp of
-		// its own, and a check does not see the files of its copy.
+		// Set PrivateTmp= explicitly, so that health checks can share the copy's /tmp. Without it, systemd 257 and later
+		// give every process a separate /tmp.
 		return append(confined, prop("DynamicUser", true), prop("User", program.PrivateUser(spec.ID.App)), prop("PrivateTmp", true))
 	case "root", "0":
 		return []property{prop("User", "root")}

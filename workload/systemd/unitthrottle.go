@@ -21,15 +21,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// ThrottleUnit throttles all processes of a unit that is not a copy. The throttle
-// lasts across the unit's restarts and never raises its own limits. The zero
-// Throttle restores the values in the unit's files. A repeated call corrects
-// changes that others have made meanwhile.
+// ThrottleUnit lowers the CPU and memory limits of a systemd unit that is not a copy. If the unit already has a tighter
+// limit, that one stays. The new limits persist across restarts of the unit. Calling it again reapplies them if someone else
+// has changed them. A zero Throttle restores the limits from the unit's files.
 //
-// The UnitHold argument is the result of the previous call for this unit in this boot. The new state is returned even with
-// an error. Before ThrottleUnit changes the unit, it passes the new state to the note function, which must store it durably;
-// if that fails, nothing changes. If the unit is not running or its cgroup lacks the controller, ThrottleUnit fails and
-// leaves the unit unchanged.
+// It returns the state needed to undo the throttling, even on error. Pass that state to the next call for the same unit,
+// unless the host has rebooted. Before any limit is lowered, the saveState callback must store the state durably; if it
+// fails, no limit is lowered. ThrottleUnit also fails without effect if the unit is not running or its cgroup lacks the
+// controller.
 func ThrottleUnit(ctx context.Context, unit string, t workload.Throttle, was UnitHold, note func(UnitHold) error) (UnitHold, error) {
 	h := unitThrottler{unit: unit, dir: controlUnits, transient: transientUnits, hold: maps.Clone(was), saveHold: note, canThrottle: CanThrottle, kernelEnforces: kernelEnforces}
 	if h.hold == nil {
@@ -146,7 +145,7 @@ func readFileIfExists(path string) (*string, error) {
 	return &s, err
 }
 
-// settingsToRestore lists the throttled settings whose throttle must end.
+// settingsToRestore returns the settings that were lowered earlier and should now get their original values back.
 func (h *unitThrottler) settingsToRestore(current [len(limitProperties)]settingState, limits [len(limitProperties)]uint64) (toRestore []limitProperty) {
 	for i, b := range limitProperties {
 		was, held := h.hold[b.setting]
@@ -157,9 +156,9 @@ func (h *unitThrottler) settingsToRestore(current [len(limitProperties)]settingS
 	return toRestore
 }
 
-// restore ends the throttle of some settings. It restores the earlier content of
-// each drop-in that still has the throttle's value. Then PID 1 reloads, so that
-// changes made to the unit's files meanwhile also take effect.
+// restore undoes the throttling of the given settings. systemd saves each runtime change in a drop-in file, so this reverts
+// those files, unless someone else has changed them since. It then runs a daemon-reload, which also applies any edits made
+// to the unit's files meanwhile.
 func (h *unitThrottler) restore(ctx context.Context, toRestore []limitProperty) error {
 	for _, b := range toRestore {
 		was := h.hold[b.setting]
@@ -237,7 +236,8 @@ func (h *unitThrottler) sendLimits(ctx context.Context, group string, current [l
 		return errors.Join(err, h.restore(ctx, fresh))
 	}
 
-	// After a success the drop-ins hold only the new limits, so forget the values that were sent earlier.
+	// The saved state lists every limit that we may have set on the unit, in case an update was interrupted. After a
+	// successful update, only the newest one can be in effect, so drop the others.
 	for _, i := range sent {
 		if now := next[limitProperties[i].setting]; err == nil {
 			now.Told = []uint64{limits[i]}

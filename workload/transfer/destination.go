@@ -16,7 +16,7 @@ import (
 // destinationTree is the tree on the receiving host.
 type destinationTree struct {
 	dir  string   // Config.Dir, for errors
-	root *os.Root // the subdirectory data of dir, which holds the received files
+	root *os.Root // the "data" subdirectory, which holds the received files
 	vol  *os.File // the data directory as a file, to measure and flush its file system
 	user *Owner   // local owner for the files of the copy's user (Config.Owner); nil: this process
 }

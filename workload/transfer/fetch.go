@@ -68,7 +68,7 @@ func (p *receivePass) fetchFiles(ctx context.Context, files []*indexItem) (err e
 	for _, e := range files {
 		e.Have = changeStamp{}
 	}
-	if err := p.index.saveItems(files); err != nil { // invalidates the stamps
+	if err := p.index.saveItems(files); err != nil { // persist that these files are no longer known to be up to date
 		return p.dest.wrapDiskError("write", err)
 	}
 	defer func() {

@@ -20,8 +20,8 @@ import (
 type indexRecord struct {
 	Pass uint64 `cbor:"1,keyasint"` // number of the last pass that listed the path
 	Attr attr   `cbor:"2,keyasint"` // the source's metadata for the path, as last listed
-	// Have is the change stamp (size, times, inode) of the source file whose content the local file has, or zero if that is
-	// unknown. It is reset to zero before the local content changes.
+	// Have identifies the version of the source file that was last copied here, by its size, times and inode. It is zero if
+	// unknown, and is cleared before the local file is modified.
 	Have changeStamp `cbor:"3,keyasint,omitzero"`
 	// Fresh means that the path has a new inode at the source. If the local file has other hard links, it must be replaced
 	// and not written in place.
@@ -73,8 +73,8 @@ func openFileIndex(dir, boot string, tree uint64) (*fileIndex, error) {
 	return &fileIndex{db}, nil
 }
 
-// openUnsyncedDB opens a database that is never flushed. It replaces a file whose first four pages a full
-// disk has cut short, because bbolt would read past its end and crash the process.
+// openUnsyncedDB opens a bbolt database with fsync disabled. If the file is shorter than four pages, it is recreated. A full
+// disk can leave such a file, and bbolt would crash the process on opening it.
 func openUnsyncedDB(path string, o bbolt.Options) (*bbolt.DB, error) {
 	if st, err := os.Stat(path); err == nil && st.Size() < 4*int64(os.Getpagesize()) {
 		if err := os.Remove(path); err != nil {
@@ -85,8 +85,8 @@ func openUnsyncedDB(path string, o bbolt.Options) (*bbolt.DB, error) {
 	return bbolt.Open(path, 0o600, &o)
 }
 
-// beginPass empties the buckets of the previous pass, and also the records if forget
-// is set. It returns the number of the new pass.
+// beginPass clears the working state of the previous pass, and returns the number of the new one. If clearFileRecords is
+// true, it also discards what is known about each file.
 func (idx *fileIndex) beginPass(forget bool) (pass uint64, err error) {
 	return pass, idx.db.Update(func(tx *bbolt.Tx) error {
 		for i, name := range buckets {
@@ -193,7 +193,8 @@ func (idx *fileIndex) eachBatch(bucket []byte, backwards bool, f func([]indexIte
 	}
 }
 
-// seekAfter moves a cursor to the key that follows last in the given direction. A nil last selects the first key.
+// seekAfter moves the cursor one step past lastKey, forwards or backwards, and returns the key there. If lastKey is nil, it
+// moves to the first key in that direction.
 func seekAfter(c *bbolt.Cursor, last []byte, backwards bool) []byte {
 	if last == nil && backwards {
 		k, _ := c.Last()

@@ -19,12 +19,12 @@ var errBroken = errors.New("the mirror is damaged")
 
 // opApplier applies the operations of a mirror update to the files on the mirror's host.
 //
-// When a journal is replayed after an interruption, the tree may already show the effect of later ops, so a path may have
-// any file type. Each content op (see applyContentOp) therefore forces its path and that path's parents to the types that it
-// needs, and follows no symbolic link. The later ops then repeat their work.
+// After a crash, the journal is replayed from the start, on a tree that may already have some of the later changes. A path
+// can then have an unexpected type, such as a symlink in place of a directory. So each operation replaces whatever is in its
+// way, and never follows a symlink. If that undoes a later change, the rest of the replay makes it again.
 type opApplier struct {
 	top    destinationTree
-	strict bool // the journal is not a replay, so each file that is updated in place must exist
+	strict bool // first attempt, not crash recovery: a missing file to be patched is an error
 
 	dirPath string
 	dir     destinationTree // the directory of the last op
@@ -79,8 +79,8 @@ func (a *opApplier) enterDir(dir string, create bool) error {
 	return nil
 }
 
-// ensureDir makes sure that an entry of the current directory is a directory that this process may write. The modes are
-// restored later, by the opDirMeta that follows for every directory above a change.
+// ensureDir makes sure that the named entry of the current directory is a directory that this process can write to. It may
+// loosen the permissions for that. The update restores them at its end, for all parent directories of changed files.
 func (a *opApplier) ensureDir(name string, create bool) error {
 	info, err := a.dir.root.Lstat(name)
 	switch {
@@ -190,7 +190,7 @@ func (a *opApplier) applyLinkOrDirMeta(o op) error {
 	case opDirMeta:
 		defer a.closeDir()
 		if err := a.enterDir(name, false); isMissing(err) {
-			return nil // a later pass of the same round has removed the directory
+			return nil // a later operation of the same update has removed the directory
 		} else if err != nil {
 			return err
 		}

@@ -19,16 +19,17 @@ type DamageError struct{ Path, Why string }
 
 func (e *DamageError) Error() string { return fmt.Sprintf("%q %s", e.Path, e.Why) }
 
-// ErrBusy means that an audit or Surrender has to wait, because a reader keeps the tree unchanged (see Mirror.Rest).
+// ErrBusy means that the operation must be retried later, because the mirror's files are being read, for example by a
+// backup. They cannot be updated or handed over until the reader is done.
 var ErrBusy = errors.New("the mirror is being read")
 
-// maxAuditOps limits the messages in the source host's response to one audit request. Each message stands for at least
-// auditEntryCost bytes of the audited part.
+// maxAuditOps is the maximum number of messages accepted in reply to one audit request. It is four times the number of
+// entries that fit in one request's work budget, auditSize.
 const maxAuditOps = 4 * auditSize / auditEntryCost
 
-// Audit verifies one part of the mirror's files, starting at a cursor, against the checksums that the source host has
-// recorded. It returns the cursor of the next part; its Path is empty after the last part. After a *DamageError, the next
-// round compares all files and repairs the tree. Audit ignores modes, owners and attributes.
+// Audit verifies one batch of the mirror's files against the checksums that the source host has recorded. It starts at the
+// given cursor and returns the next one, whose Path is empty after the last batch. After a *DamageError, the next mirror
+// update compares all files and repairs them. Modes, owners and attributes are not checked.
 func (m *Mirror) Audit(ctx context.Context, cfg RoundConfig, from AuditCursor) (next AuditCursor, err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()

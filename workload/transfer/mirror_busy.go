@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// compareTimes maps the inode of a large file that is being written to the time that comparing it took. It predicts the cost
-// during a pause, so it has only files that were in the page cache and had few changes.
+// compareTimes records, by inode, how long it took to compare each large, frequently written file with the mirror. It is
+// used to predict how long the app must be paused for a consistent snapshot. Only representative timings are stored: the
+// file was in the page cache and had few changes.
 type compareTimes map[uint64]time.Duration
 
 const maxCompareTimes = 4096
@@ -21,9 +22,9 @@ func (s *scanPass) isBusyFile(p scanEntry, a attr) bool {
 	return a.Size >= cloneSize && a.Links == 1 && p.old.Kind == kindFile && p.old.Shared == 0 && s.tree.changedRecently(a, fileClock())
 }
 
-// tryPostponeBusyFile reports whether a pass with running writers can leave a large, changing file to the final, paused
-// pass. If so, it adds the file to the predicted cost of the pause. Reading the file now would serve only to send its
-// changes early, fill the page cache, and measure the time.
+// tryPostponeBusyFile decides whether to skip a large, frequently written file for now. The final scan, during which the app
+// is paused, has to read such a file anyway. An earlier read helps only if it shortens that pause, by sending changes ahead
+// or warming the page cache, or if a timing is needed. A skipped file is added to the predicted cost of the pause.
 func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
 	if free, _, err := freeSpace(f); err != nil || free < a.Size/2 {
 		return false
@@ -35,7 +36,8 @@ func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
 	}
 
 	took, ok := s.compareTimes[a.Ino]
-	if !ok { // a time from the previous round needs a safety margin
+	// Fall back to the timing from the previous mirror update. It is less reliable, so allow only half of the maximum pause.
+	if !ok {
 		took, ok = s.lastCompareTimes[a.Ino]
 		ok = ok && s.postponedTime+took <= s.capture.MaxPause/2
 	}
@@ -46,7 +48,8 @@ func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
 	return true
 }
 
-// compareBusyFile compares a busy file, and records the duration if it can predict the cost during a pause.
+// compareBusyFile sends the changed blocks of a large, frequently written file. If the file was cached and had few changes,
+// it also records the time taken, as an estimate for repeating the work while the app is paused.
 func (s *scanPass) compareBusyFile(src *sourceFile, ino uint64, force bool) error {
 	warm := s.paused || isMostlyCached(src.File, src.size)
 	begun, spared, ops := time.Now(), s.liveOnlyTime, s.opCount
@@ -69,8 +72,9 @@ func isMostlyCached(f *os.File, size int64) bool {
 	return missing <= samples/32
 }
 
-// mostlyMatchesMirror samples f and reports whether the mirror's file with the given ledger ID already has nearly all of its
-// blocks. The check keeps the many new blocks of a bulk load from being spooled while the writers are paused.
+// mostlyMatchesMirror samples some blocks of a file, and reports whether the mirror already has nearly all of them. If not,
+// as after a bulk load, the changes should be sent while the app still runs. Leaving them for the final scan would keep the
+// app paused for too long.
 func (s *scanPass) mostlyMatchesMirror(f *os.File, id uint64, size int64) bool {
 	blocks := size / blockSize
 	samples, differing := min(max(blocks/32, 1), 64), int64(0)

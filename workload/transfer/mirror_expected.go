@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// auditSize limits the bytes that the mirror's host reads for one part of an audit. The mirror is not updated meanwhile.
+	// auditSize is the batch size, in bytes, for verifying a mirror's checksums. Batches are kept small because the mirror
+	// cannot be updated while one is being verified.
 	auditSize = 128 << 20
 	// auditEntryCost is how many bytes each entry counts towards auditSize, in addition to its content.
 	auditEntryCost = 32 << 10
@@ -33,14 +34,14 @@ type expectedEntry struct {
 	// checksums of that range.
 	From int64 `cbor:"4,keyasint,omitempty"`
 	To   int64 `cbor:"5,keyasint,omitempty"`
-	// Meta is the checksum of a symbolic link's target and owner, which is given by UID and GID.
+	// Meta is set for a symbolic link. It is a checksum over the link's target and the UID and GID fields below.
 	Meta []byte `cbor:"6,keyasint,omitempty"`
 	UID  uint64 `cbor:"7,keyasint,omitempty"`
 	GID  uint64 `cbor:"8,keyasint,omitempty"`
 }
 
-// auditPageSender answers one audit request with entries of the ledger, the source host's index of the mirror, starting at a
-// cursor. It reads none of the app's files.
+// auditPageSender sends one batch of the entries and checksums that a mirror should have, so that the mirror's host can
+// verify its files. They come from the source host's index of the mirror; none of the app's files is read.
 type auditPageSender struct {
 	*round
 	bytesLeft int64
@@ -80,8 +81,9 @@ func (p *auditPageSender) run(ctx context.Context) error {
 	return p.visit(".", p.ledger.lookup("."), resume, 0)
 }
 
-// visit sends a ledger entry and all entries below it. If resume is not empty, it holds the elements of the relative path at
-// which to continue.
+// visit sends the index entry of a file or directory, and recursively all entries below it. To continue an earlier batch,
+// pass the components of the path at which that batch stopped, relative to this entry. Everything before that path is
+// skipped.
 func (p *auditPageSender) visit(name string, e ledgerRecord, resume []string, fromChunk int64) error {
 	if len(resume) == 0 {
 		if err := p.sendEntry(name, e, fromChunk); err != nil {
@@ -139,8 +141,9 @@ func (p *auditPageSender) sendEntry(name string, e ledgerRecord, fromChunk int64
 	return p.ledger.err
 }
 
-// checksumOpsOfFile returns opSums messages for a file's chunks, starting at the given chunk: at least one, and as many as fit into
-// this part of the audit. It also returns the number of the next chunk to send.
+// checksumOpsOfFile returns messages with a file's stored checksums, one per chunk, starting at the given chunk. It stops
+// when the batch's byte budget is used up, but not before the first message. It also returns the chunk at which to continue,
+// or noChunk if the file is complete.
 func (p *auditPageSender) checksumOpsOfFile(file uint64, from int64) (list []op, next int64) {
 	for {
 		chunk, sums := p.ledger.nextChunkWithChecksums(file, from)

@@ -31,8 +31,8 @@ type sourceFile struct {
 	closeOp op
 }
 
-// visitFile emits the ops that bring the mirror's version of a regular file up to date. It returns the ledger ID of the
-// mirror's file, or 0 if the file is left to the last pass.
+// visitFile sends the changes that bring one regular file of the mirror up to date. It returns the file's ID in the mirror
+// index, or 0 if the file was postponed to the final scan.
 func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	defer func(done int64) { s.bytes += a.Used; s.advanceProgress(done + a.Used) }(s.bytes)
 	if p.old.isCurrent(a) {
@@ -65,7 +65,8 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 		src.id = s.ledger.nextSequence(bHeld)
 	}
 
-	// During a pause, a large file is only cloned. Its content is compared after the writers have resumed.
+	// If the app is paused, keep the pause short: take only a copy-on-write clone of a large file now, and compare the clone
+	// after the app has resumed.
 	var e ledgerRecord
 	src.closeOp, e = s.metadataOp(opClose, before, readXattrs(int(f.Fd())), nil)
 	begun, spared, clonable := time.Now(), s.liveOnlyTime, s.canClone && src.size >= cloneSize
@@ -84,7 +85,8 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 		s.liveOnlyTime = spared + time.Since(begun)
 	}
 
-	// The stamp is recorded only if the file did not change while it was read.
+	// Record the file's size and timestamps, so that the next scan can skip it if they are unchanged. Do so only if the file
+	// did not change while it was read.
 	after, err := s.tree.stat(f)
 	if err != nil && s.isLast {
 		return 0, s.handleOpenError(p, err)
@@ -92,7 +94,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	if err := s.checkUnchanged(p, before, after); err != nil {
 		return 0, err
 	}
-	switch { // the ops are already sent, so the ledger must get the entry in any case
+	switch { // no early return: the changes were already sent, so the index must record them
 	case err != nil || after.changeStamp() != before.changeStamp():
 		s.deferToLastPass(p)
 	case trusted:
@@ -114,12 +116,13 @@ func (s *scanPass) emitAll(list ...op) error {
 	return nil
 }
 
-// statForRead returns the attributes of a file that is about to be read. trusted reports whether every later write is sure
-// to change the file's size or timestamps.
+// statForRead returns the attributes of a file that is about to be read. It also reports whether they are reliable for
+// change detection, meaning that any later write will alter the size or timestamps.
 //
-// A write to mapped memory changes the times only if its page is clean, so dirty pages are written out first. That step is
-// skipped during a pause, and for a file that has just changed: the next pass reads those files again. FICLONE waits for
-// dirty pages, so a file that may be cloned is written out even if it has just changed.
+// A write through mmap updates the timestamps only if the page was clean, so the attributes are reliable only after dirty
+// pages have been flushed. No flush is done while the app is paused. It is also pointless for a recently changed file, which
+// will be read again anyway. But a file that may be cloned later is still flushed, because dirty pages would slow down
+// FICLONE.
 func (s *scanPass) statForRead(f *os.File) (a attr, trusted bool, err error) {
 	begun, now := time.Now(), fileClock()
 	if a, err = s.tree.stat(f); err != nil {
@@ -202,8 +205,9 @@ func (s *scanPass) emitFileOps(src *sourceFile, list ...op) error {
 	return s.emitAll(list...)
 }
 
-// compareChunk emits the blocks of one chunk whose checksums differ from old. It finds them on several cores, reads them
-// again to emit them, and records the checksums of exactly the bytes that it emits.
+// compareChunk sends the blocks of one chunk whose checksums differ from the mirror's. It first hashes the chunk on several
+// cores to find them. It then reads and hashes those blocks again, so that the recorded checksums match exactly the bytes
+// sent.
 func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err error) {
 	n := blocksInChunk(chunk, src.size)
 	sums, known := make([]byte, n*sumSize), old != nil && n > runBlocks

@@ -18,16 +18,17 @@ import (
 // must not delete those files.
 type volumeGuard struct {
 	emptied bool // the latest pass found the volume empty, and skipped it
-	changed bool // a pass has sent ops for the volume
+	changed bool // this update has already sent changes for the volume
 }
 
-// guardAgainstEmptiedVolumes creates a volumeGuard for each volume with files in the mirror. It fails early if an emptied volume cannot be
-// skipped.
+// guardAgainstEmptiedVolumes protects the mirror against accidental data loss at the source. It notes each volume that has
+// files in the mirror, so that the update can leave the volume alone if it is now empty. It returns an EmptiedError if one
+// is already empty and a partial update is not allowed.
 func (r *round) guardAgainstEmptiedVolumes() error {
 	r.guarded = map[string]*volumeGuard{}
 	for _, v := range r.hello.Volumes {
 		if v := string(v); r.ledger.isNonEmptyDir(v) {
-			if r.guarded[v] = new(volumeGuard); r.isEmptyDir(v) && !r.maySkipEmptiedVolumes() { // fail now, before the writers are paused
+			if r.guarded[v] = new(volumeGuard); r.isEmptyDir(v) && !r.maySkipEmptiedVolumes() { // the update is bound to fail, so fail before pausing the app for nothing
 				return &EmptiedError{Volume: v}
 			}
 		}
@@ -35,19 +36,23 @@ func (r *round) guardAgainstEmptiedVolumes() error {
 	return nil
 }
 
-// maySkipEmptiedVolumes reports whether this mirror update may go on without the volumes that were emptied. The mirror's
-// host must support that, and some volume must still have files, unless Capture.MayBeEmpty is set.
+// maySkipEmptiedVolumes reports whether the update may proceed while leaving out volumes that have become empty at the
+// source. The mirror's host must support partial updates. In addition, either some volume must still have files, or
+// Capture.MayBeEmpty must be set.
 func (r *round) maySkipEmptiedVolumes() bool {
 	return r.hello.Partial && (r.capture.MayBeEmpty || slices.ContainsFunc(r.hello.Volumes, func(v []byte) bool { return !r.isEmptyDir(string(v)) }))
 }
 
-// visitVolume visits the top directory of a volume that has files in the mirror. It skips the volume if it is now empty.
+// visitVolume scans a volume for which the mirror has files. If the source volume is now empty, it is skipped: the data may
+// have been lost by accident, and the mirror must then keep its files.
 func (s *scanPass) visitVolume(p scanEntry, g *volumeGuard) error {
 	if g.emptied = s.isEmptyDir(p.path); g.emptied {
 		s.watch.revisit(p.path)
 		return nil
 	}
-	if !s.isLast && slices.Contains(s.emptiedMidRound, p.path) { // otherwise a volume that often runs empty, such as a spool, could fail every round
+	// This volume became empty in the middle of an earlier update, which made that update fail. A spool directory could do
+	// so every time, so scan it only in the final pass.
+	if !s.isLast && slices.Contains(s.emptiedMidRound, p.path) {
 		s.deferToLastPass(p)
 		return nil
 	}
@@ -57,8 +62,8 @@ func (s *scanPass) visitVolume(p scanEntry, g *volumeGuard) error {
 	return err
 }
 
-// emptiedVolumes returns the volumes that the round has skipped because they were emptied, separated by spaces. It fails if
-// the round has already sent changes for such a volume.
+// emptiedVolumes returns a space-separated list of the volumes that this update skipped because they are now empty at the
+// source. It fails if changes to such a volume were already sent, because the mirror would then be inconsistent.
 func (r *round) emptiedVolumes() (string, error) {
 	var list []string
 	for _, v := range slices.Sorted(maps.Keys(r.guarded)) {

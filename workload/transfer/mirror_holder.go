@@ -27,34 +27,35 @@ type MirrorConfig struct {
 // MirrorState describes a complete snapshot of the source host's directory tree at one instant, also called a whole state.
 type MirrorState struct {
 	Taken    time.Time     // time of the snapshot, by the source host's clock; it includes all earlier writes
-	Serial   uint64        // Capture.Serial that the source host sent with the snapshot
+	Serial   uint64        // sequence number that the source host assigned to the snapshot
 	Bytes    int64         // disk space that the files use on the source host
 	Pause    time.Duration // how long the writers were paused for the snapshot; 0 if they were not
 	Received int64         // bytes of file content transferred to reach this snapshot
-	Owner    Owner         // local owner of the files that belong to the top directory's owner at the source
-	Label    string        // source host's name for the snapshot: Capture.Label, or the result of Relabel
+	Owner    Owner         // local user and group that stand in for the owner of the source directory
+	Label    string        // opaque name that the source host gave to the snapshot
 	Emptied  string        // space-separated volumes that are empty at the source but keep their files here
 }
 
-// RoundConfig configures one round, which is one update of a Mirror from the source host (the copy's home).
+// RoundConfig configures one update of a Mirror from the source host, which has the copy's data.
 type RoundConfig struct {
 	// Client sends the requests to URL, where the source host serves them with Sender.Serve.
 	Client *http.Client
 	URL    string
-	// Header is added to the requests of the round. It may be nil.
+	// Header holds extra HTTP headers for the requests to the source host. It may be nil.
 	Header http.Header
-	// Owner is the local owner of the files that belong to the top directory's owner on the source host; nil means the user
-	// of this process. If it changes, the round compares all files.
+	// Owner is the app's user and group on this host, which may differ from those on the source host. It is applied to all
+	// files that have the same owner as the source's top directory. Nil means the user of this process. Changing it forces a
+	// full comparison.
 	Owner *Owner
-	// Volumes lists the directories of the copy's volumes, relative to the tree. A volume that is emptied on the source host
-	// keeps its files in the mirror. If all volumes are empty there, the round fails with an EmptiedError.
+	// Volumes lists the copy's volume directories, relative to the mirrored directory. As a protection against data loss, a
+	// volume that has become empty on the source host keeps its files in the mirror. If all of them are empty, the update
+	// fails with an EmptiedError.
 	Volumes []string
-	// Accept decides whether a round may replace the complete snapshot that the mirror holds; it is not called if there is
-	// none. It gets that snapshot's state, and the label with which the sending host names the state of its own tree
-	// (Capture.Label). An error refuses the round before it changes anything. Accept may be nil.
+	// Accept is an optional check before the mirror's existing snapshot is replaced. It gets that snapshot's state, and the
+	// source host's label for the new data. If it returns an error, the update is aborted with nothing changed. It is not
+	// called if the mirror has no snapshot yet.
 	Accept func(held MirrorState, label string) error
-	// Compare makes the round read all files on both hosts, instead of trusting the source host's index of the mirror (the
-	// ledger).
+	// Compare forces the update to read all files on both hosts, instead of trusting the source host's index of the mirror.
 	Compare bool
 	// BeforeCommit is called when all changes have been received, while the mirror still has its earlier state. An error
 	// discards the changes. It may be nil.
@@ -64,8 +65,8 @@ type RoundConfig struct {
 // ErrNoState means that a mirror holds no complete snapshot of the source directory yet.
 var ErrNoState = errors.New("the mirror has no whole state yet")
 
-// Mirror holds a replica of another host's directory tree. Each round takes it from one complete snapshot (a whole state) to
-// the next. Any goroutine may call its methods.
+// Mirror is a local replica of a directory tree on another host. Each update takes it atomically from one complete snapshot
+// to the next. It is safe for concurrent use.
 type Mirror struct {
 	cfg      MirrorConfig
 	state    atomic.Pointer[savedState] // the latest complete snapshot; nil if there is none
@@ -74,17 +75,18 @@ type Mirror struct {
 	cancel   context.CancelCauseFunc
 	stepHook func(name string) error // lets tests interrupt each step of committing or applying a journal
 
-	roundLock ctxLock // held during a round or an audit; guards the field damaged
-	damaged   bool    // an audit has found a difference, and no round has compared all files since
+	roundLock ctxLock // held during an update or a checksum audit; guards the field below
+	damaged   bool    // a checksum mismatch was found, so the next update must compare all files
 
-	diskLock           ctxLock     // held to change the saved state or a complete tree; guards the four fields below
+	// Held while the state file or the files of a committed snapshot are changed. It also guards the four fields below.
+	diskLock           ctxLock
 	queuedJournals     []uint64    // the committed journals that are not applied yet
 	freshJournal       uint64      // number of the journal that this process has just written and not begun to apply
 	stateFileUncertain bool        // the state on the disk may differ from the one in memory
-	treeState          MirrorState // the snapshot that readers see while Mirror.Rest keeps the tree unchanged
+	treeState          MirrorState // the snapshot that the files on disk show; it lags behind while they are being read
 
 	mu sync.Mutex
-	// callers of Rest that have not released the tree
+	// number of readers, such as backups, for which the files must stay unchanged
 	readers  int
 	released chan struct{} // closed when readers falls to zero
 }
@@ -106,8 +108,8 @@ func (t ctxLock) lock(ctx context.Context) error {
 
 func (t ctxLock) unlock() { <-t }
 
-// OpenMirror opens the mirror in cfg.Dir, and makes that directory if necessary. It reads only the saved state. A journal
-// that was not fully applied is finished by the next call of Round or Rest.
+// OpenMirror opens the mirror in cfg.Dir, and creates that directory if necessary. It reads only the saved state. If a crash
+// interrupted an update, the update's journal is replayed later, when the mirror is next updated or read.
 func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("configure mirror: Dir is missing")
@@ -126,7 +128,7 @@ func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	return m, nil
 }
 
-// Close cancels a running round or the applying of a journal, and waits for its end. The tree does not change afterwards.
+// Close cancels any update in progress, and waits for it to stop. The mirror's files do not change afterwards.
 func (m *Mirror) Close() error {
 	m.cancel(errClosed)
 	for _, t := range []ctxLock{m.roundLock, m.diskLock} {
@@ -156,14 +158,15 @@ func (m *Mirror) State() (MirrorState, bool) {
 	return MirrorState{}, false
 }
 
-// Progress returns how many bytes the running or the last round has examined, and the total size of the tree.
+// Progress returns how many bytes the current or last update has examined, and the total size of the tree.
 func (m *Mirror) Progress() (done, total int64) {
 	return m.progress.done.Load(), m.progress.total.Load()
 }
 
-// Rest brings the tree to the latest complete snapshot, flushes it, and keeps it unchanged for reading until release is
-// called. Rounds continue meanwhile and queue their changes in journals. If another caller is already reading, the tree
-// stays at its present snapshot, which st describes. Without a complete snapshot Rest returns ErrNoState.
+// Rest gives the caller a stable view of the mirror, for example for a backup. It returns the directory and the snapshot
+// that it holds, flushed to disk. The files stay unchanged until the release function is called; updates that arrive
+// meanwhile are queued on disk. The snapshot is the latest one, unless another reader still holds an older one. It returns
+// ErrNoState if there is no snapshot yet.
 func (m *Mirror) Rest(ctx context.Context) (tree string, st MirrorState, release func(), err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
@@ -198,9 +201,9 @@ func (m *Mirror) Rest(ctx context.Context) (tree string, st MirrorState, release
 	}), nil
 }
 
-// Surrender hands the mirror's files over to the caller. If the mirror has a complete snapshot, it brings the tree to that
-// snapshot and calls the take function, which moves the tree away. The next round starts from nothing. Surrender fails while
-// a caller of Rest is reading the tree.
+// Surrender hands the mirror's files over to the caller, and resets the mirror. If there is a complete snapshot, it applies
+// any queued updates and then invokes the callback, which must move the directory away. It returns ErrBusy while the files
+// are being read.
 func (m *Mirror) Surrender(ctx context.Context, take func(tree string, st MirrorState) error) error {
 	for _, t := range []ctxLock{m.roundLock, m.diskLock} {
 		if err := t.lock(ctx); err != nil {
@@ -223,18 +226,19 @@ func (m *Mirror) Surrender(ctx context.Context, take func(tree string, st Mirror
 	return m.dropState()
 }
 
-// readersDone returns a channel that is closed when all callers of Rest have released the tree, or nil if there are none.
+// readersDone returns a channel that is closed when all readers of the mirror's files have finished. It returns nil if there
+// are no readers.
 func (m *Mirror) readersDone() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.released
 }
 
-// Round updates the mirror to the present state of the source directory. After an error the mirror has its earlier snapshot,
-// or the new one if only applying the changes failed; State says which. Rounds run one at a time.
+// Round brings the mirror to the present state of the source directory. After an error the mirror has its earlier snapshot,
+// or the new one if only applying the changes failed; State says which. Updates run one at a time.
 //
-// If the source host does not know the mirror's state, this host sends it a listing of the mirror's files. That needs all
-// queued journals to be applied, so such a round may wait until the callers of Rest release the tree.
+// If the source host does not know what the mirror contains, this host first sends it a file listing. All queued updates
+// must be applied before that, so the call may have to wait for readers, such as a running backup.
 func (m *Mirror) Round(ctx context.Context, cfg RoundConfig) (MirrorState, error) {
 	if cfg.Client == nil || cfg.URL == "" {
 		return MirrorState{}, errors.New("configure mirror: Client or URL is missing")

@@ -26,16 +26,16 @@ import (
 // come back.
 type mirrorRoundReceiver struct {
 	*Mirror
-	last        *savedState // the mirror's previous complete snapshot; nil if there is none to protect
+	last        *savedState // the mirror's previous complete snapshot; nil if it has none yet
 	next        savedState
 	sendListing bool // the request includes a listing of the mirror's files
 
 	dir     *os.File   // the mirror's directory, MirrorConfig.Dir, opened
-	direct  *opApplier // writes straight into the tree; set only if there is no previous snapshot
-	journal *os.File   // this round's journal file; nil until an op is written to it
+	direct  *opApplier // for the initial sync only: writes files directly, bypassing the journal
+	journal *os.File   // this update's journal file; nil until an op is written to it
 	out     *opWriter
 
-	listedBytes     int64 // disk space of the mirror's files that the request has listed
+	listedBytes     int64 // disk usage of the mirror's existing files, if a listing of them was sent
 	announced       bool  // the source host has announced the tree's size, in its first opProgress
 	neededBytes     int64 // bytes that applying the journal may take
 	neededInodes    int64 // inodes that applying the journal may take
@@ -43,7 +43,8 @@ type mirrorRoundReceiver struct {
 	untilSpaceCheck int64 // bytes that may still be written before the next check of the free space
 }
 
-// begin applies queued journals and determines the state from which the round starts. It waits for readers if necessary.
+// begin gets the mirror ready to receive an update. If the mirror's files must be listed, all earlier updates have to be
+// applied first. That can mean waiting for a backup to finish reading the files.
 func (in *mirrorRoundReceiver) begin(ctx context.Context) error {
 	for {
 		if err := in.diskLock.lock(ctx); err != nil {
@@ -63,8 +64,8 @@ func (in *mirrorRoundReceiver) begin(ctx context.Context) error {
 	}
 }
 
-// prepare sets up the directory and the starting state. It reports false if the round must list the tree, but queued
-// journals cannot be applied yet.
+// prepare opens or creates the mirror's directory, and determines the snapshot on which the update builds. It returns false
+// if the caller must wait and retry: a file listing is needed, but a reader keeps earlier updates from being applied.
 func (in *mirrorRoundReceiver) prepare(ctx context.Context) (ready bool, err error) {
 	if err := in.applyQueuedJournals(ctx); err != nil {
 		return false, err
@@ -89,7 +90,9 @@ func (in *mirrorRoundReceiver) prepare(ctx context.Context) (ready bool, err err
 }
 
 func (in *mirrorRoundReceiver) makeTree() (err error) {
-	if in.stateFileUncertain { // the state file of an earlier tree must not reappear and describe this one
+	// An earlier change to the state file may not have reached the disk. Delete the file durably now, or after a crash it
+	// could make the half-filled directory look like a complete snapshot.
+	if in.stateFileUncertain {
 		if err := in.saveState(nil); err != nil {
 			return err
 		}
@@ -119,7 +122,7 @@ func (in *mirrorRoundReceiver) close() {
 		in.journal.Close()
 		in.diskLock <- struct{}{}
 		defer in.diskLock.unlock()
-		_ = in.removeUncommittedJournals() // on failure, the next round removes the journal
+		_ = in.removeUncommittedJournals() // on failure, the next update removes the journal
 	}
 }
 
@@ -302,8 +305,8 @@ func (in *mirrorRoundReceiver) appendToJournal(o op) (err error) {
 	return in.out.send(o)
 }
 
-// checkFreeSpace fails unless the disk has space for the given number of bytes, in addition to the space for applying the
-// journal and the reserve.
+// checkFreeSpace returns an error if the disk is too full to continue. The free space must cover the given number of bytes,
+// the changes that wait in the journal, and the configured reserve.
 func (in *mirrorRoundReceiver) checkFreeSpace(more int64) error {
 	free, inodes, err := freeSpace(in.dir)
 	switch need := more + in.neededBytes + in.cfg.Reserve; {
@@ -328,8 +331,8 @@ func (in *mirrorRoundReceiver) wrapWriteError(err error) error {
 	return in.wrapDiskError("write", err)
 }
 
-// commit makes the new state durable, and applies its journal to the files. While a backup reads those files
-// (Mirror.Rest), the journal waits.
+// commit makes the received update durable, and then applies it from the journal to the mirror's files. If a backup is
+// reading those files, applying is left for later.
 func (in *mirrorRoundReceiver) commit(ctx context.Context) error {
 	if in.journal != nil {
 		if err := in.wrapWriteError(in.appendToJournal(op{Kind: opEnd})); err != nil {

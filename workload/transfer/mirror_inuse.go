@@ -18,8 +18,9 @@ const processCost = 20
 
 var errOpenFilesUnknown = errors.New("the files in use are not known")
 
-// eachInodeInUse calls f with the inode numbers of the files that the paused processes have open or mapped as shared, on any
-// file system. budget limits the work, in units of one visited tree entry; if it is exceeded, the call fails.
+// eachInodeInUse calls f with the inode number of each file that the given processes have open or mapped as shared, on any
+// file system. It gives up with an error if the work exceeds the budget. Each descriptor costs 1, about as much as scanning
+// one file, and each process costs processCost.
 func eachInodeInUse(pids []int, budget int, f func(ino uint64)) error {
 	if budget -= len(pids) * processCost; pids == nil || budget < 0 {
 		return errOpenFilesUnknown
@@ -62,8 +63,8 @@ func liveThreadDirAndMaps(pid int) (dir string, maps []byte, err error) {
 	return "", nil, errOpenFilesUnknown
 }
 
-// eachSharedMapping calls f with the inode of each shared mapping. That includes read-only mappings, which may have been
-// writable.
+// eachSharedMapping calls f with the inode of each shared mapping in the content of /proc/PID/maps. Read-only mappings count
+// too, because the process may have written to one before calling mprotect.
 func eachSharedMapping(maps []byte, f func(ino uint64)) error {
 	for line := range bytes.Lines(maps) {
 		fields := bytes.Fields(line) // range, rights, offset, device, inode

@@ -28,7 +28,7 @@ const (
 	reserveFile = "room-"    // reserves the disk space that applying the journal needs
 )
 
-// savedState is the content of a mirror's state file. Replacing that file commits a round.
+// savedState is the content of a mirror's state file. Replacing that file commits an update.
 type savedState struct {
 	Tree     dirIdentity `cbor:"1,keyasint"`
 	Journal  uint64      `cbor:"2,keyasint"` // number of the last committed journal; later journals are not part of the state
@@ -89,8 +89,8 @@ func (m *Mirror) loadState() error {
 		return err
 	}
 
-	// A killed process may have replaced or removed the state without a flush. The tree must not
-	// change while a power cut can bring the earlier state back.
+	// The previous agent may have been killed between changing the state file and syncing it. Sync now, before touching the
+	// mirror's files. Otherwise a power cut could bring back an old state file that no longer matches them.
 	if err := durable.SyncDir(m.cfg.Dir); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (m *Mirror) saveState(s *savedState) error {
 	return nil
 }
 
-// dropState forgets that the mirror holds a complete snapshot. The next round compares all files.
+// dropState marks the mirror as having no complete snapshot. The next update then compares all files.
 func (m *Mirror) dropState() error {
 	m.state.Store(nil)
 	m.queuedJournals = nil
@@ -176,8 +176,8 @@ func (m *Mirror) removeUncommittedJournals() error {
 	})
 }
 
-// applyQueuedJournals applies the queued journals to the tree. It does nothing while a caller of Mirror.Rest is reading the
-// tree.
+// applyQueuedJournals writes the updates that are committed but not yet applied to the mirror's files. It does nothing while
+// those files are locked for reading, as during a backup.
 func (m *Mirror) applyQueuedJournals(ctx context.Context) error {
 	if m.readersDone() != nil {
 		return nil
@@ -237,8 +237,8 @@ func (m *Mirror) applyJournal(ctx context.Context, n uint64) error {
 		}
 	}
 
-	// Content ops must not be replayed once hard links exist, because they could write through a link. Renaming the journal
-	// records that they are done.
+	// File contents are written; hard links come next. Record that progress by renaming the journal. Crash recovery must not
+	// repeat the writes once the links exist, because a write could then change another file through a link.
 	if links {
 		if err := m.runStep("flush early", func() error { return unix.Syncfs(int(f.Fd())) }); err != nil {
 			return err

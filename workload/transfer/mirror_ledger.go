@@ -21,23 +21,25 @@ type ledgerRecord struct {
 	// Kind is the entry's file type. It is kindOther for an entry that must be replaced in the mirror, and for an additional
 	// hard link to a file.
 	Kind entryKind `cbor:"1,keyasint"`
-	// ID identifies the mirror's directory or inode within the ledger. IDs are never reused.
+	// ID is the number under which the index stores this directory's children, or this file's checksums. IDs are never
+	// reused.
 	ID uint64 `cbor:"2,keyasint,omitempty"`
-	// Have is the change stamp (size, times, inode) that the source file had when its content was sent to the mirror. It is
-	// zero if a later change might not alter the stamp.
+	// Have holds the size, timestamps and inode that the source file had when it was last sent to the mirror. While they
+	// still match, the file need not be read. It is left zero if that test would be unreliable, as for a file that had only
+	// just been modified.
 	Have changeStamp `cbor:"3,keyasint,omitzero"`
 	Meta []byte      `cbor:"4,keyasint,omitempty"` // checksum of the entry's metadata, from metadataChecksum
-	// UID and GID are the owner, encoded as in the attr struct, where 0 means the top directory's owner. So they can also
-	// change when the top directory changes its owner.
+	// UID and GID are the file's owner, where 0 means "same as the top directory" (see attr). A chown of the top directory
+	// can therefore change them, even though the file itself is untouched.
 	UID uint64 `cbor:"5,keyasint,omitempty"`
 	GID uint64 `cbor:"6,keyasint,omitempty"`
-	// Primary is set if the entry is an additional hard link. It is the path through which the linked file's content is
-	// written, and the field ID identifies that file.
+	// Primary is set only for the second and further names of a hard-linked file. It is the file's first path, whose record
+	// holds the checksums. Both records have the same ID.
 	Primary []byte `cbor:"7,keyasint,omitempty"`
 	// Shared is the file's inode number on the mirror's host, if that host has listed the file with several hard links.
 	Shared uint64 `cbor:"8,keyasint,omitempty"`
-	// Ino is the entry's inode number on the source host, by which the ledger indexes it (see inodeKey). It is 0 if the
-	// entry is not indexed.
+	// Ino is the entry's inode number on the source host, by which its path can be looked up (see inodeKey). It is 0 if
+	// there is no such lookup key.
 	Ino uint64 `cbor:"9,keyasint,omitempty"`
 }
 
@@ -46,7 +48,7 @@ func (e *ledgerRecord) isCurrent(a attr) bool {
 	return e.Kind == a.Kind && e.Have != changeStamp{} && e.Have == a.changeStamp() && e.UID == a.UID && e.GID == a.GID
 }
 
-// Names of the ledger's bbolt buckets (b...), and the keys in the bucket bRound (k...).
+// Names of the index's bbolt buckets (b...), and the keys in the bucket bRound (k...).
 var (
 	bHeld  = []byte("held")  // what the mirror holds: entries, checksums, the inode index and hard link claims
 	bUndo  = []byte("undo")  // undo log for bHeld: sequence number → key and its earlier value
@@ -54,31 +56,32 @@ var (
 	bRound = []byte("round")
 
 	kKey     = []byte("key")     // hash key of the checksums
-	kBase    = []byte("base")    // token of the mirror state that the undo log restores
-	kPending = []byte("pending") // token of the last completed round, which the mirror's host has not confirmed yet
+	kBase    = []byte("base")    // version ID of the last snapshot that the mirror's host has confirmed
+	kPending = []byte("pending") // version ID of a snapshot that was sent, but that the mirror's host has not confirmed
 )
 
 func numberKey(prefix byte, n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{prefix}, n) }
 
-// entryKey returns the ledger key of a directory entry's ledgerRecord. The top directory is "." in directory 0.
+// entryKey returns the database key of a directory entry's ledgerRecord. The top directory is "." in directory 0.
 func entryKey(dir uint64, name string) []byte { return append(numberKey('e', dir), name...) }
 
-// chunkChecksumsKey returns the ledger key of a chunk's checksums. A chunk of only zeros has none.
+// chunkChecksumsKey returns the database key of a chunk's checksums. A chunk of only zeros has none.
 func chunkChecksumsKey(file uint64, chunk int64) []byte {
 	return binary.BigEndian.AppendUint64(numberKey('s', file), uint64(chunk))
 }
 
-// inodeKey returns the ledger key that maps an inode of the source host to a path. entry is the entryKey of that path.
+// inodeKey returns the database key that maps an inode of the source host to a path. The second argument is the entryKey of
+// that path.
 func inodeKey(ino uint64, entry []byte) []byte { return append(numberKey('i', ino), entry...) }
 
-// inodeClaimKey returns the ledger key that marks a hard-linked file on the holder (the host with the mirror) as taken.
-// shared is the file's inode number there (ledgerRecord.Shared). Only the first of its paths to set the key may write the
-// file in place.
+// inodeClaimKey returns the database key that records that an inode on the mirror's host is already being reused. Several
+// paths there may be hard links to that inode. Only one of them may be updated in place, or their writes would overwrite
+// each other.
 func inodeClaimKey(shared uint64) []byte { return numberKey('c', shared) }
 
-// ledger is the index that the sending host (the home) keeps of the files on a host with a mirror (a holder). It is written
-// without syncs, so it is valid for one boot. One transaction is always open, and is committed after a bounded number
-// of writes. After the first error, which err keeps, the ledger appears empty.
+// ledger is the source host's database of what a mirror contains: paths, metadata and block checksums. It lets an update
+// find changes without asking the mirror's host. It is never fsynced, so it is discarded after a reboot. Writes are batched
+// in a transaction that is always open. After the first error, which is stored, all reads return nothing.
 type ledger struct {
 	db      *bbolt.DB
 	tx      *bbolt.Tx
@@ -94,7 +97,8 @@ const (
 	maxWrites    = 2048
 )
 
-// openLedger opens this boot's ledger in dir, or an empty one if fresh is set. It removes all other ledger files.
+// openLedger opens the source host's database of the mirror's contents. The file name includes the boot ID, because the data
+// is not fsynced; files from earlier boots are deleted. If startEmpty is true, the current file is deleted too.
 func openLedger(dir, boot string, batch int, fresh bool) (*ledger, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -138,7 +142,8 @@ func (l *ledger) commit() error {
 	return l.err
 }
 
-// bucket returns the named bucket, or nil if it is missing or the ledger has failed.
+// bucket returns the named bbolt bucket. It returns nil if the bucket does not exist, or if an earlier database operation
+// has failed.
 func (l *ledger) bucket(name []byte) *bbolt.Bucket {
 	if l.err != nil {
 		return nil
@@ -176,7 +181,7 @@ func (l *ledger) write(bucket, key, value []byte) {
 // commitIfLarge commits the open transaction once it has reached the batch size.
 func (l *ledger) commitIfLarge() {
 	if l.writes >= l.batch {
-		_ = l.commit() // l.err keeps the error
+		_ = l.commit() // the error is stored, and later calls return it
 	}
 }
 
@@ -212,14 +217,14 @@ func (l *ledger) set(key, value []byte) {
 	l.commitIfLarge()
 }
 
-// knowsMirrorState reports whether token identifies a mirror state that the ledger can describe: the one before or after the last
-// round.
+// knowsMirrorState reports whether the index has the contents of the given mirror version. It covers two versions: those
+// before and after the latest update.
 func (l *ledger) knowsMirrorState(token []byte) bool {
 	return len(token) > 0 && (bytes.Equal(token, l.get(bRound, kPending)) || bytes.Equal(token, l.get(bRound, kBase)))
 }
 
-// syncToMirrorState makes the ledger match the state of the mirror's host. It keeps the last round's changes if that host
-// presents the round's token, and undoes them otherwise.
+// syncToMirrorState settles the previous update, given the version that the mirror's host says it has. If that host
+// committed the update, the index keeps the update's changes. Otherwise they are rolled back from the undo log.
 func (l *ledger) syncToMirrorState(ctx context.Context, token []byte, tick func()) error {
 	if pending := l.get(bRound, kPending); pending != nil {
 		if bytes.Equal(token, pending) {
@@ -298,7 +303,7 @@ func (l *ledger) lookup(path string) ledgerRecord {
 	return e
 }
 
-// namedEntry is a ledger entry with its name in its directory.
+// namedEntry is the index record of a directory entry, together with the entry's name.
 type namedEntry struct {
 	name string
 	ledgerRecord
@@ -317,7 +322,7 @@ func (l *ledger) children(dir uint64, after string, n int) (list []namedEntry) {
 	return list
 }
 
-// eachChild calls f with the entries of a directory in the order of their names. f may change the ledger.
+// eachChild calls f with the entries of a directory in the order of their names. f may change the index.
 func (l *ledger) eachChild(dir uint64, f func(namedEntry) error) error {
 	return l.eachChildAfter(dir, "", f)
 }

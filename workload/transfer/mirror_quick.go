@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// watchFrom is the number of entries at which a round begins to watch a tree with fanotify. A full pass over fewer entries
-// takes milliseconds.
+// watchFrom is the minimum number of files and directories for which a mirror update tracks changes with fanotify. A smaller
+// tree is simply rescanned, which takes milliseconds.
 const watchFrom = 1000
 
 // pathSubset is a tree of file names that selects the entries to visit in a quick pass, which scans only changed paths. A

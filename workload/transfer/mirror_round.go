@@ -32,14 +32,14 @@ type round struct {
 	hasher       *blockHasher
 	wire         *opWriter
 	canClone     bool
-	guarded      map[string]*volumeGuard // volumes whose mirrored files are protected from being emptied, by path
+	guarded      map[string]*volumeGuard // volumes that have files in the mirror, by path; skipped if now empty at the source
 	watch        *changeWatch
 	walkCost     time.Duration // duration of the last full pass, without the time for reading files
 	compareTimes compareTimes
 
-	waiting   atomic.Bool  // the round waits for the rounds of other trees that share its pause
-	ticks     atomic.Int64 // activity counter; keepAlive uses it to detect that the round advances
-	doneBytes atomic.Int64 // bytes of the tree that the furthest pass has looked at
+	waiting   atomic.Bool  // waiting for other directories that are to be snapshotted at the same instant
+	ticks     atomic.Int64 // activity counter, by which keepAlive detects that the update is making progress
+	doneBytes atomic.Int64 // progress to report: the most bytes that any scan has covered so far
 }
 
 func (r *round) close() {
@@ -57,8 +57,8 @@ func (r *round) close() {
 
 func (r *round) advanceProgress(done int64) { r.doneBytes.Store(max(r.doneBytes.Load(), done)) }
 
-// serve runs the round, sends its result, and reports whether it has succeeded. If the connection fails, the mirror's host
-// notices that opEnd is missing.
+// serve performs the mirror update, sends its result or error to the mirror's host, and reports whether it succeeded. If the
+// connection fails, that host notices because the end marker is missing.
 func (r *round) serve(ctx context.Context) bool {
 	alive, stop := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
@@ -73,8 +73,9 @@ func (r *round) serve(ctx context.Context) bool {
 	return r.wire.send(last) == nil && r.wire.send(op{Kind: opEnd}) == nil && err == nil
 }
 
-// keepAlive sends progress to the mirror's host as long as the round advances, or waits for the rounds of other trees. If
-// this host's disk hangs, it sends nothing, and the mirror's host times out.
+// keepAlive sends periodic progress messages, so that the mirror's host does not time out. It sends them only while this
+// update is doing work, or is waiting for the updates of other directories. A hung disk on this host therefore does cause a
+// timeout.
 func (r *round) keepAlive(ctx context.Context) {
 	t := time.NewTicker(min(max(r.hello.Stall/4, time.Millisecond), time.Second))
 	defer t.Stop()
@@ -126,7 +127,7 @@ func (r *round) run(ctx context.Context) (res roundResult, err error) {
 		return res, err
 	}
 
-	// The mirror's state gets a new token only if its files change.
+	// Fill in the result. Token is the mirror's version ID, which stays the same unless some file has changed.
 	res.Label = cmp.Or(res.Label, r.capture.Label)
 	res.Token, res.Serial, res.Bytes = token, r.capture.Serial, r.totalBytes.Load()
 	if changed {
@@ -162,16 +163,16 @@ func (r *round) estimateSize(ctx context.Context, parent int, name string) (n in
 
 const maxLivePasses = 3
 
-// needsAnotherLivePass reports whether another pass with running writers should follow pass number n. took is the duration
-// of pass n, cost is how long it would have taken with paused writers, and limit is the longest pause. Each pass reads only
-// the files that changed during the previous one, so passes get shorter.
+// needsAnotherLivePass reports whether to scan once more while the app is still running, before pausing it for the final
+// scan. Each scan reads only what changed during the previous one, so repeating it shortens the pause. It is worthwhile if
+// the predicted pause is over half of the maximum, or if the first scan was slow.
 func needsAnotherLivePass(n int, took, cost, limit time.Duration) bool {
 	return n < maxLivePasses && (cost > limit/2 || n == 1 && took > limit)
 }
 
-// mayFitPause reports whether a pause of the predicted duration is worth trying. The prediction can be too high, because it
-// was measured while the writers were running. So up to twice the limit is accepted, unless the last pause has already
-// exceeded this limit.
+// mayFitPause reports whether pausing the app is worth a try. The predicted duration tends to be too high, because it was
+// measured while the app was running. So a prediction of up to twice maxPause is accepted. That tolerance is withdrawn if
+// the previous pause timed out with at least as much time allowed.
 func mayFitPause(cost, limit, overran time.Duration) bool {
 	return cost <= limit || cost <= 2*limit && overran < limit
 }
@@ -209,11 +210,13 @@ func (r *round) runPasses(ctx context.Context) (res roundResult, changed bool, e
 			if anyChanged, err := r.awaitOtherRounds(ctx, changed); err != nil || !anyChanged {
 				return res, false, err
 			}
-			took = time.Since(begun) // the writers have also changed files during the wait
+			took = time.Since(begun) // include the time spent waiting above, during which the app kept changing files
 		}
 
 		switch {
-		case s.only == nil && r.watch.isComplete() && n <= maxLivePasses: // go on with a pass over only the changed paths, to predict the pause
+		// That was a full scan, but the final scan will visit only changed paths. Run one such scan first, to estimate how
+		// long the app must be paused.
+		case s.only == nil && r.watch.isComplete() && n <= maxLivePasses:
 		case needsAnotherLivePass(n, took, cost, limit):
 		case mayFitPause(cost, limit, r.exceededLimit):
 			if _, err := r.awaitOtherRounds(ctx, true); err != nil {
@@ -223,15 +226,18 @@ func (r *round) runPasses(ctx context.Context) (res roundResult, changed bool, e
 			return res, true, err
 		case changed:
 			return res, false, &PauseError{Limit: limit, Needed: cost}
-		default: // only other trees have changed, and this one is too large to be paused with them
+		// This directory has no changes, but others that share its snapshot have. Scanning it would take longer than the app
+		// may be paused, so let the others go on without it.
+		default:
 			_, err := r.awaitOtherRounds(ctx, false)
 			return res, false, err
 		}
 	}
 }
 
-// awaitOtherRounds waits for the rounds of the other trees that are captured at the same instant, and reports whether any round
-// wants a pause. Without Capture.AwaitOthers it returns wantsPause at once.
+// awaitOtherRounds synchronizes the mirror updates of several directories that must be snapshotted at the same instant. It
+// blocks until all have called it, and reports whether any of them needs the app to be paused. For a single directory it
+// returns its argument at once.
 func (r *round) awaitOtherRounds(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
 	if r.capture.AwaitOthers == nil {
 		return wantsPause, nil
@@ -241,7 +247,8 @@ func (r *round) awaitOtherRounds(ctx context.Context, wantsPause bool) (anyWants
 	return r.capture.AwaitOthers(ctx, wantsPause)
 }
 
-// runLastPass scans the tree into a spool while the writers are paused, and then sends the spool.
+// runLastPass pauses the app and writes the remaining changes to a temporary file. It sends that file after the app has
+// resumed.
 func (r *round) runLastPass(ctx context.Context, predicted time.Duration) (res roundResult, err error) {
 	spool, err := createUnlinkedTempFile(r.cfg.Work)
 	if err != nil {
@@ -266,7 +273,8 @@ func (r *round) runLastPass(ctx context.Context, predicted time.Duration) (res r
 		return res, err
 	}
 
-	// The writers run again, so the slow work follows: sending the spool and comparing the clones.
+	// The app is running again, so the slow work can now be done. Send the changes that were buffered during the pause, and
+	// then those in the copy-on-write clones of large files.
 	if r.stopWatch(); r.capture.Relabel != nil {
 		if res.Label, err = r.capture.Relabel(); err != nil {
 			return res, err
@@ -299,12 +307,12 @@ func (r *round) scanPaused(ctx context.Context, s *scanPass, predicted time.Dura
 	defer cancel()
 	stop := onCancel(s.ctx, func() { _ = resume() }) // resume runs only once, and its later call below returns the error
 
-	// The predicted pause assumed a scan of only the changed paths. Give up at once if a full scan is needed and cannot fit
-	// into the limit.
+	// The estimate of the pause assumed that only changed paths need scanning. If a full scan turns out to be necessary and
+	// would exceed MaxPause, resume the app and give up at once.
 	quick := r.watch.isComplete()
 	if s.only = r.pathsForPausedPass(p.Pids); quick && s.only == nil && !mayFitPause(predicted+r.walkCost, limit, r.exceededLimit) {
 		stop()
-		_ = resume() // the round fails in any case
+		_ = resume() // ignore this error, because another one is returned below
 		return res, &PauseError{Limit: limit, Needed: predicted + r.walkCost}
 	}
 
@@ -312,7 +320,9 @@ func (r *round) scanPaused(ctx context.Context, s *scanPass, predicted time.Dura
 	stop()
 	late, scanned := s.ctx.Err() != nil, time.Since(begun)
 	resumed := resume()
-	if res.Pause = time.Since(begun); r.capture.AwaitOthers != nil { // resume has waited for the scans of other trees
+	// When several directories share a pause, resuming blocks until all have been scanned. Report only the time that this
+	// directory needed.
+	if res.Pause = time.Since(begun); r.capture.AwaitOthers != nil {
 		res.Pause = scanned
 	}
 
@@ -329,7 +339,8 @@ func (r *round) scanPaused(ctx context.Context, s *scanPass, predicted time.Dura
 	return res, err
 }
 
-// limitedWriter fails with ErrHomeFull after a number of bytes, so that a spool cannot fill the disk that the app writes to.
+// limitedWriter writes to a temporary file, and returns a disk-full error once a byte limit is exceeded. This keeps buffered
+// changes from filling the disk that the app writes to.
 type limitedWriter struct {
 	file *os.File
 	left int64

@@ -20,34 +20,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// scanPass is one pass over the source tree. It emits the ops that make the mirror equal to what it reads, and records their
-// result in the ledger.
+// scanPass is one scan of the source directory tree. It sends the operations that make the mirror match what it reads, and
+// records them in the source host's index of the mirror.
 type scanPass struct {
 	*round
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
 	only   pathSubset // the paths to visit; nil means the whole tree
-	isLast bool       // the final pass of the round: no program writes
+	isLast bool       // this is the update's final scan, during which the app is paused or stopped
 	paused bool       // the writers are paused during this pass
 	begun  int64      // start of the pass, in Unix nanoseconds
 
-	opCount       int                       // number of ops emitted
-	deferred      int                       // number of entries that are left to the last pass
-	bytes         int64                     // disk space of the files visited so far
-	liveOnlyTime  time.Duration             // time spent on work that a pass with paused writers would not do
-	fileTime      time.Duration             // time spent on files that were not known to be up to date in the mirror
-	postponedTime time.Duration             // predicted pause time for the large, changing files that this pass has skipped
-	toClone       int                       // number of large, changing files that the paused pass will have to clone
-	visited       int                       // number of entries visited
-	mainNames     map[inode]primaryHardLink // primary path of each hard-linked inode; overflows into the ledger's bucket bNames
-	namesSize     int
-	clones        []sourceFile // copy-on-write clones of files, to be compared after the pause
+	opCount       int           // number of ops emitted
+	deferred      int           // number of entries that are left to the last pass
+	bytes         int64         // disk space of the files visited so far
+	liveOnlyTime  time.Duration // time spent on sending, flushing and the like; left out of the pause estimate
+	fileTime      time.Duration // time spent on files that were not known to be up to date in the mirror
+	postponedTime time.Duration // estimated time to read the large files that were left for the final scan
+	toClone       int           // number of large files of which the final scan must take a reflink copy
+	visited       int           // number of entries visited
+	// The first path found for each hard-linked inode. Entries beyond a memory limit are stored in the on-disk index
+	// instead.
+	mainNames map[inode]primaryHardLink
+	namesSize int
+	clones    []sourceFile // copy-on-write clones of files, to be compared after the pause
 }
 
 type inode struct{ dev, ino uint64 }
 
-// primaryHardLink is the one path of a hard-linked file through which its content is written, with the ledger ID of the
-// mirror's file.
+// primaryHardLink identifies the path under which a hard-linked file's content is sent to the mirror. The file's other paths
+// are then created as links to it.
 type primaryHardLink struct {
 	id   uint64
 	path string
@@ -56,7 +58,8 @@ type primaryHardLink struct {
 // maxNames limits the memory, in bytes, for the paths of hard-linked files in scanPass.mainNames.
 const maxNames = 4 << 20
 
-// scanEntry is a directory entry of the source tree, with the ledger's record of what the mirror has at that path.
+// scanEntry is a file or directory of the source tree that is being scanned, together with the record of what the mirror has
+// at the same path.
 type scanEntry struct {
 	dir  int // descriptor of the parent directory
 	name string
@@ -99,7 +102,8 @@ func (s *scanPass) checkProgress() error {
 	return s.ledger.err
 }
 
-// deferToLastPass leaves an entry to the last pass, and makes sure that the round runs that pass.
+// deferToLastPass postpones an entry to the final scan, when the app is paused. The entry counts as a change, so that the
+// final scan is not skipped.
 func (s *scanPass) deferToLastPass(p scanEntry) {
 	s.deferred++
 	s.watch.revisit(p.path)
@@ -154,8 +158,8 @@ func fileClock() time.Time {
 	return time.Unix(ts.Unix())
 }
 
-// checkUnchanged fails the last pass if an entry that it has read has changed since the pass began. A ctime in the future
-// dates from before the clock was set back, and is ignored.
+// checkUnchanged returns an error if an entry was modified during the final scan, when nothing should be writing. It ignores
+// a ctime that lies in the future, which only means that the clock was set back.
 func (s *scanPass) checkUnchanged(p scanEntry, before, after attr) error {
 	if s.isLast && (after.changeStamp() != before.changeStamp() || after.Ctime > s.begun && after.Ctime <= time.Now().UnixNano()) {
 		return fmt.Errorf("%q was written during the last pass, by a program that was not paused", p.path)
@@ -212,7 +216,7 @@ func (s *scanPass) visitEntry(p scanEntry) error {
 	return err
 }
 
-// removeFromMirror emits the op that removes p from the mirror, if the mirror has that entry, and updates the ledger.
+// removeFromMirror sends the operation that deletes an entry from the mirror, if the mirror has it, and updates the index.
 func (s *scanPass) removeFromMirror(p *scanEntry) error {
 	if p.old.Kind == kindEnd {
 		return nil
@@ -224,7 +228,8 @@ func (s *scanPass) removeFromMirror(p *scanEntry) error {
 	return s.emit(op{Kind: opRemove, Path: []byte(p.path)})
 }
 
-// metadataOp returns the op that sets metadata, and the ledger's entry for it.
+// metadataOp builds the operation that sets a file's metadata in the mirror. It also returns the index record that describes
+// the file afterwards.
 func (s *scanPass) metadataOp(k opKind, a attr, x []xattr, target []byte) (op, ledgerRecord) {
 	o := op{Kind: k, Attr: attr{Mode: a.Mode, Mtime: a.Mtime, UID: a.UID, GID: a.GID}, Xattrs: x, Target: target}
 	return o, ledgerRecord{Kind: a.Kind, Meta: metadataChecksum(s.hasher.key, a, x, target), UID: a.UID, GID: a.GID}
@@ -282,7 +287,8 @@ func (s *scanPass) visitDir(p scanEntry) error {
 		return err
 	}
 
-	// The stamp is recorded only if the ledger is known to have all of the directory's entries.
+	// Saving the directory's timestamps lets later scans skip listing it. So save them only if all of its entries are known
+	// to be in the index.
 	o, e := s.metadataOp(opDirMeta, a, readXattrs(fd), nil)
 	if e.ID = p.old.ID; (current || !quick) && !s.tree.changedRecently(a, now) && s.deferred == deferred {
 		e.Have = a.changeStamp()
@@ -343,8 +349,9 @@ func (s *scanPass) visitSymlink(p scanEntry) error {
 	return s.emit(o)
 }
 
-// visitHardLinked visits a file with several hard links. One path gets the content, and the last pass links the others to
-// it. That needs all paths of the file, so every pass visits them.
+// visitHardLinked handles a file with several hard links. The content is sent for one path, and the final scan creates the
+// other paths as links to it. A scan must see all of the paths to link them correctly, so each one is revisited even if it
+// has not changed.
 func (s *scanPass) visitHardLinked(p scanEntry, a attr) error {
 	s.watch.revisit(p.path)
 	node := inode{a.Dev, a.Ino}
@@ -375,8 +382,9 @@ func (s *scanPass) visitHardLinked(p scanEntry, a attr) error {
 	return s.emit(op{Kind: opLink, Path: []byte(p.path), Target: []byte(main.path)})
 }
 
-// isStillPrimaryLink reports whether e.Primary, the path to which e is hard-linked, is still valid: it must be the same file
-// in the mirror, and have the given inode on the source host. Keeping that path saves sending the content again.
+// isStillPrimaryLink reports whether a hard link can keep the target path that it had in the previous update. That requires
+// the target to be the same file as before in the mirror, and to have the given inode at the source. Keeping the target
+// avoids sending the content again.
 func (s *scanPass) isStillPrimaryLink(e ledgerRecord, node inode) bool {
 	if e.Primary == nil {
 		return false

@@ -22,8 +22,9 @@ import (
 type SenderConfig struct {
 	// Dir is the directory tree to mirror. It is only read.
 	Dir string
-	// Work is a directory for this Sender's ledger and temporary files, outside of Dir and on the same file system. Nothing
-	// else may use it. It may be removed between rounds; the mirror's host then has to list its files once.
+	// Work is a private directory for the Sender's index of the mirror and for temporary files. It must be outside Dir, but
+	// on the same file system. It may be deleted between updates; the index is then rebuilt from a listing of the mirror's
+	// files.
 	Work string
 }
 
@@ -31,20 +32,23 @@ type SenderConfig struct {
 type Capture struct {
 	// MaxPause limits how long the writers are paused. Default: 1 s.
 	MaxPause time.Duration
-	// Pause stops all writers for at most limit. The returned Resume is called once, from any goroutine, and its error fails
-	// the round. A nil Pause means that no program writes.
+	// Pause suspends all processes that write to the directory, for at most the given time. It is nil if nothing writes. The
+	// Sender calls the Resume function in the result exactly once, from any goroutine. If that returns an error, the update
+	// fails.
 	Pause func(ctx context.Context, limit time.Duration) (workload.Pause, error)
-	// AwaitOthers is a barrier for the rounds of several trees that are captured at one instant; otherwise it is nil. It
-	// returns when all rounds have called it, and reports whether any passed true. Each round calls it after its first pass,
-	// with true if it found changes. If any did, each round calls it once more, with true if it calls Pause next.
+	// AwaitOthers is a barrier for snapshotting several directories at the same instant; it is nil for a single one. It
+	// blocks until the updates of all directories have called it, and reports whether any wants the app paused. Each update
+	// calls it after its first scan, to say whether it found changes. If any did, each calls it again, to say whether it
+	// will take part in the pause.
 	AwaitOthers func(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error)
-	// Serial is passed to the mirror's host, where it appears as MirrorState.Serial.
+	// Serial is a sequence number that the caller assigns to this snapshot. The mirror stores it as MirrorState.Serial.
 	Serial uint64
-	// Label names the state of the tree before the round. If the round finds changes, Relabel names the
-	// state that it has captured, after the pause. Relabel may be nil.
+	// Label is the caller's name for the version of the data when the update begins. Relabel is optional. It is called after
+	// the app was paused to capture changes, and returns a new name for the captured version.
 	Label   string
 	Relabel func() (string, error)
-	// MayBeEmpty lets a round succeed although all volumes are empty.
+	// MayBeEmpty allows the update to succeed even if all volumes have become empty, which is otherwise treated as data
+	// loss.
 	MayBeEmpty bool
 }
 
@@ -58,14 +62,14 @@ type Sender struct {
 	maxWrites   int
 	auditSize   int64
 	watchFrom   int
-	bytesRead   atomic.Int64 // bytes of file content read, in all rounds
+	bytesRead   atomic.Int64 // bytes of file content read, over all updates
 	totalBytes  atomic.Int64 // disk space of the tree's files, as last measured
 
-	serving          sync.Mutex    // held during a round; it guards the fields down to mu
-	emptiedMidRound  []string      // the volumes that were emptied in the middle of a failed round
-	exceededLimit    time.Duration // pause limit that the last pause has exceeded; 0 if it stayed within its limit
+	serving          sync.Mutex    // held during an update; it guards the fields down to mu
+	emptiedMidRound  []string      // volumes that made an earlier update fail by becoming empty while it ran
+	exceededLimit    time.Duration // if the previous pause of the app timed out, its time limit; otherwise 0
 	entryCount       int           // number of entries in the tree at the last full pass
-	lastCompareTimes compareTimes  // compare times of busy files in the previous round; nil if that round failed
+	lastCompareTimes compareTimes  // how long large, changing files took to read in the last update; nil if it failed
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // cancels the newest request
@@ -89,7 +93,7 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	return &Sender{cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites, auditSize: auditSize, watchFrom: watchFrom, cancel: func(error) {}}, nil
 }
 
-// Close ends a running round, and waits for it.
+// Close cancels any update in progress, and waits for it to stop.
 func (s *Sender) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -100,9 +104,9 @@ func (s *Sender) Close() error {
 	return nil
 }
 
-// Serve answers one request of Mirror.Round. The caller must authorize the request, and must limit neither the size of its
-// body nor its duration. A new request cancels a running round, because the mirror's host has given up on that round. Serve
-// reports whether it has sent a complete round.
+// Serve handles one HTTP request from the mirror's host, and reports whether it sent a complete update. The caller must
+// authorize the request. It must not apply a body size limit or a timeout. A new request cancels any that is still running,
+// because the mirror's host has evidently given up on that one.
 func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) (sent bool) {
 	if r.Method != http.MethodPost {
 		http.Error(w, "a round of a mirror is a POST", http.StatusMethodNotAllowed)
@@ -166,8 +170,8 @@ func onCancel(ctx context.Context, f func()) (stop func()) {
 	}
 }
 
-// openRequest opens the tree and the ledger, and reads the request. If the request has a listing of the mirror's files, the
-// ledger is rebuilt from it.
+// openRequest reads the request from the mirror's host, and opens the source directory and the local index of the mirror's
+// contents. If the request includes a listing of the mirror's files, the index is rebuilt from it.
 func (r *round) openRequest(body io.Reader) (err error) {
 	if r.tree, err = openTree(r.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		return ErrNoSource
@@ -208,8 +212,9 @@ func (r *round) openRequest(body io.Reader) (err error) {
 	return r.ledger.commit()
 }
 
-// listingLoader fills an empty ledger from the listing that the mirror's host has sent. The entries have neither change
-// stamps nor metadata, so the round reads each file and sends its metadata.
+// listingLoader rebuilds the source host's index of a mirror from a file listing that the mirror's host has sent. The
+// listing has checksums, but no timestamps, owners or modes. So the update must then read every source file and resend its
+// metadata.
 type listingLoader struct {
 	*ledger
 	dirPath string

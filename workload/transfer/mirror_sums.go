@@ -103,7 +103,8 @@ func (h *blockHasher) hashChunk(ctx context.Context, f *os.File, chunk, size int
 	return sums, nil
 }
 
-// nextDataChunk returns the first chunk, at or after from, that is not entirely a hole in a file of that size, or noChunk.
+// nextDataChunk skips the holes in a sparse file. It returns the first chunk that contains data, searching from startChunk
+// on, or noChunk if there is none.
 func nextDataChunk(f *os.File, from, size int64) int64 {
 	if from*chunkSize >= size {
 		return noChunk

@@ -19,11 +19,12 @@ type changeEvent struct {
 	name string
 }
 
-// changeWatch collects the changes on a file system with fanotify, during a part of one round. One goroutine uses it. A nil
-// changeWatch is valid, and counts as having missed a change.
+// changeWatch uses fanotify to track which files change while a mirror update is running, so that repeated scans can skip
+// the others. It is not safe for concurrent use. A nil changeWatch is valid, and always reports that it may have missed
+// changes.
 //
-// The events name inodes, so a write through any hard link shows. Writes to mapped memory and by AIO
-// have no event until the file is closed and unmapped; see eachInodeInUse.
+// Changes are tracked by inode, so a write is detected whichever hard link it goes through. Writes through mmap or AIO cause
+// no event until the file is closed and unmapped; eachInodeInUse finds those files.
 type changeWatch struct {
 	fd            int
 	dev           uint64

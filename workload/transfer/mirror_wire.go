@@ -20,7 +20,7 @@ import (
 // PauseError means that a mirror update would have to pause the writers for longer than the limit.
 type PauseError struct {
 	Limit  time.Duration
-	Needed time.Duration // estimated length of the pause, or the time after which the scan was stopped
+	Needed time.Duration // estimate of how long the app would have to be paused; may be too low
 }
 
 func (e *PauseError) Error() string {
@@ -34,11 +34,11 @@ func (e *EmptiedError) Error() string {
 	return fmt.Sprintf("the volume %q is empty or missing, and its mirror is not; the mirror is kept", e.Volume)
 }
 
-// ErrHomeFull means that the source host (the copy's home) lacks the disk space for the temporary files of a mirror update.
+// ErrHomeFull means that the source host lacks the disk space for the temporary files of a mirror update.
 var ErrHomeFull = errors.New("the home has no room to set changed blocks aside; free some")
 
-// ErrAtHome wraps an error that the source host (the copy's home) reports during a mirror update, unless the error has a
-// type of its own.
+// ErrAtHome marks a failure that happened on the source host during a mirror update. It is used when no more specific error,
+// such as PauseError, applies.
 var ErrAtHome = errors.New("at the home")
 
 // NoRoom reports whether an error of a mirror's source host comes from a full disk. It also searches the error's text,
@@ -73,11 +73,11 @@ const (
 	opEnd      // the stream is complete, and Sum is its checksum
 	opHello    // begins a request
 	opListed   // entry of a listing: the mirror has Path, with the attributes Attr
-	opSums     // Sums has the block checksums of chunk number Off of the file listed last
-	opProgress // progress: the source host has scanned Off bytes out of N
-	opResult   // the round is complete
-	opFail     // the round has failed
-	opExpected // in an audit: the mirror's Path should match Entry; opSums follow for a file
+	opSums     // block checksums for one chunk of the preceding file; uses Off (chunk number) and Sums
+	opProgress // progress of the scan; uses Off (bytes done) and N (bytes in total)
+	opResult   // the mirror update has succeeded
+	opFail     // the mirror update has failed
+	opExpected // describes an entry that the mirror should have, for verification; uses Path and Entry
 )
 
 // op is one message of the mirror protocol. Requests, responses, spools and journals are all streams of ops.
@@ -114,14 +114,15 @@ type helloMessage struct {
 	Key     []byte        `cbor:"2,keyasint,omitempty"`
 	Volumes [][]byte      `cbor:"3,keyasint,omitempty"` // directories that must not become empty
 	Stall   time.Duration `cbor:"4,keyasint,omitempty"`
-	// Partial means that the mirror's host understands roundResult.Emptied, so a round may skip emptied volumes.
+	// Partial means that the mirror's host accepts an update that leaves out some volumes. A volume is left out if all its
+	// files have vanished at the source, so that the mirror keeps them.
 	Partial bool `cbor:"5,keyasint,omitempty"`
-	// Audit, if set, asks for the expected entries from this cursor on, instead of a mirror update. In the response it is
-	// the cursor of the next part.
+	// Audit, if set, requests a batch of checksums for verifying the mirror, instead of an update. It gives the position in
+	// the tree at which the batch starts. In the response, it gives the start of the next batch.
 	Audit *AuditCursor `cbor:"6,keyasint,omitempty"`
 }
 
-// roundResult describes the mirror state that a round produces.
+// roundResult describes the snapshot that the mirror holds after a successful update.
 type roundResult struct {
 	Token   []byte        `cbor:"1,keyasint"`
 	Taken   int64         `cbor:"2,keyasint"` // time of the snapshot, in Unix nanoseconds

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stampGranularity is the coarsest resolution of file timestamps: some file systems count whole seconds, some two. Only if a
-// file's last change is older than this is the next change sure to alter its timestamps.
+// stampGranularity is the coarsest resolution of file timestamps on any file system. Two writes that are closer together
+// than this may leave the same timestamp, so timestamps cannot detect changes to a file that was modified so recently.
 const stampGranularity = 2 * time.Second
 
 // serveRead answers a read request with the blocks that differ from the receiver's.
@@ -196,7 +196,8 @@ func (d *blockDiffer) keepAlive() error {
 	return nil
 }
 
-// sendHoles sends holes for the blocks of a range that are not zero at the other host.
+// sendHoles handles a range that is a hole in the source file. It tells the receiver to zero each block in the range where
+// the receiver still has data.
 func (d *blockDiffer) sendHoles(from, to int64) error {
 	for pos := max(from, d.Off+d.Zeros); pos < min(to, d.rangeEnd()); pos += blockSize {
 		if d.sumAt(pos) == [sumSize]byte{} {

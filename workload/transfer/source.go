@@ -164,7 +164,8 @@ func (t *sourceTree) serveList(in *decoder, out encoder) error {
 	return nil
 }
 
-// sendError ends an answer because the connection has failed.
+// sendError wraps a failure to write to the connection. It aborts the whole response, whereas an error in reading a file is
+// reported to the client.
 type sendError struct{ error }
 
 func (t *sourceTree) listDir(name string, out encoder) error {

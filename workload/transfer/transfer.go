@@ -26,11 +26,13 @@ type Config struct {
 	// Dir is a directory for this transfer alone. The tree is Dir/data; all else in Dir
 	// may be removed when no Receiver uses it.
 	Dir string
-	// Client sends requests to URL, which leads to the other host's Source and has no trailing slash.
+	// Client is the HTTP client for fetching the files. URL is the base address, without a trailing slash, at which the
+	// sending host serves them (see the Source handler).
 	Client *http.Client
 	URL    string
-	// Owner is the local owner of the files that belong to the owner of the tree's top directory at the other host. Other
-	// owners keep their numeric IDs. Nil means the user of this process.
+	// Owner is the app's user and group on this host, which may differ from those on the sending host. It is applied to all
+	// files that have the same owner as the source's top directory. Other files keep their numeric IDs. Nil means the user
+	// of this process.
 	Owner *Owner
 	// Reserve is how many bytes of the disk must stay free. Default: 64 MiB.
 	Reserve int64
@@ -56,8 +58,8 @@ func (e *RoomError) Error() string {
 
 // Result describes a finished pass of a Receiver.
 type Result struct {
-	// Exact means that the pass saw no file change. If no program can have written since the pass began, the tree equals the
-	// one at the other host.
+	// Exact is true if no file was seen to change while it was being copied. The local tree is sure to equal the source only
+	// if, in addition, all writers were stopped before the sync began.
 	Exact    bool
 	Received int64 // bytes of file content transferred
 	// Skipped names some of the sockets, pipes and devices, which are not copied.

@@ -31,7 +31,7 @@ type entryKind uint8
 
 const (
 	kindEnd   entryKind = iota // not a file: marks the end of a directory's listing, or a missing entry
-	kindGone                   // not a file: the directory to list was removed
+	kindGone                   // ends a listing: the requested directory no longer exists
 	kindFile                   // a regular file
 	kindDir                    // a directory
 	kindLink                   // a symbolic link
@@ -85,11 +85,12 @@ type rangeRequest struct {
 	Path  []byte `cbor:"1,keyasint"`
 	Off   int64  `cbor:"2,keyasint,omitempty"` // file offset of the first requested block
 	Zeros int64  `cbor:"3,keyasint,omitempty"` // length of the run of zeros that the receiver's file has at Off
-	Sums  []byte `cbor:"4,keyasint,omitempty"` // checksums of the receiver's blocks after the zeros
+	Sums  []byte `cbor:"4,keyasint,omitempty"` // checksums of the receiver's blocks, starting at offset Off+Zeros
 	Rest  bool   `cbor:"5,keyasint,omitempty"` // send also all that follows, to the end of the file
 }
 
-// rangeEnd returns the file offset at which the range that Zeros and Sums describe ends. It ignores w.Rest.
+// rangeEnd returns the file offset just past the last block that the request describes. It does not take the Rest flag into
+// account.
 func (w rangeRequest) rangeEnd() int64 { return w.Off + w.Zeros + int64(len(w.Sums))/sumSize*blockSize }
 
 // sumAt returns the checksum of the receiver's block at the offset off.

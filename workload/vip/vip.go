@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Late is how long the kernel may keep an address beyond its lifetime, because it checks for expired addresses at most
-// once a second. The longest delay in 144 measurements on Linux 6.18 was 0.97 s. check_lifetime of ipv4 and
-// addrconf_verify of ipv6 round up by less than their ADDRCONF_TIMER_FUZZ_MAX, 1 s.
+// Late is the longest time for which the kernel may keep an IP address after its lifetime has expired. The kernel rounds its
+// expiry timers up by less than a second; see ADDRCONF_TIMER_FUZZ_MAX in the Linux source. The longest delay in 144
+// measurements on Linux 6.18 was 0.97 s.
 const Late = time.Second
 
 // Present is an IP address that is currently configured on an interface of this host.

@@ -45,8 +45,8 @@ func (Kernel) List() ([]Present, error) {
 	return out, nil
 }
 
-// Watch calls changed after each change of an address. It returns nil when ctx ends, or an error if it cannot continue.
-// Several changes may cause one call.
+// Watch invokes the callback whenever the IP addresses of this host change. Several changes may result in a single call. It
+// returns nil when ctx ends, or an error if it cannot continue.
 func (Kernel) Watch(ctx context.Context, changed func()) error {
 	socket, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	if err != nil {

@@ -66,8 +66,8 @@ func (c *client) end() {
 		if conn, ok := c.request.Context().Value(connKey{}).(*conn); ok && !failed && c.Header().Get("Connection") == "close" {
 			conn.bodyPending.Store(true)
 		}
-		// First interrupt any pending read. If net/http found one, it would clear the deadline before it discards the rest
-		// of the body.
+		// Limit how long net/http spends discarding the unread body. Any read in progress must be interrupted first.
+		// Otherwise net/http would abort that read itself, and clear our deadline in doing so.
 		_ = c.controller().SetReadDeadline(pastDeadline)
 		c.reading.Lock()
 		defer c.reading.Unlock()
@@ -82,8 +82,9 @@ func (c *client) WriteHeader(code int) {
 		if _, ok := h["Content-Type"]; !ok {
 			h["Content-Type"] = nil // a nil entry keeps net/http from guessing a content type
 		}
-		// Close the connection during shutdown, or if an HTTP/1 request body is not fully read. On a keep-alive connection,
-		// net/http would discard the body while the copy is still reading it. In HTTP/2 this header becomes a GOAWAY.
+		// Send "Connection: close" during shutdown; HTTP/2 turns that into a GOAWAY. Also send it if the backend responds
+		// before an HTTP/1 request body is fully read. Otherwise net/http would discard the rest of the body to reuse the
+		// connection, although the backend may still want it.
 		if left, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.shuttingDown.Load() {
 			h.Set("Connection", "close")
 		}

@@ -48,10 +48,10 @@ type exchange struct {
 	chosen    *backend // the copy that the outcome counts against; nil if there is none
 	openIn    *counter // the counter that includes this request as open; nil once its outcome is counted
 
-	code            int // status of the copy's response, until it is counted
+	code            int // status code of the backend's response; reset to 0 once added to the metrics
 	took            time.Duration
 	answer          responseBody
-	stopStreamWatch func() bool // for a stream: cancels its closing at shutdown
+	stopStreamWatch func() bool // unregisters the shutdown hook of a streaming response; nil for other responses
 }
 
 func (x *exchange) forward(route *Route) {
@@ -134,7 +134,9 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		case repeatable && errors.Is(err, errSilent):
 			repeatable = false
 		case x.grpc && !b.speaksGRPC.Load():
-			x.chosen = nil // do not count this against the copy, or any client could make a plain HTTP app look broken
+			// This backend has never spoken gRPC, so do not count the failure against it. Otherwise anyone could make a
+			// plain HTTP app look broken by sending it gRPC requests.
+			x.chosen = nil
 			return nil, errNoGRPC
 		case repeatable:
 			return x.retryOnce(r, tried, err)
@@ -230,7 +232,8 @@ func (x *exchange) onResponse(resp *http.Response) error {
 		return nil
 	}
 
-	// Count a stream now, because it may last for days, and may end only with its copy.
+	// Add a streaming response, such as a WebSocket, to the metrics now rather than when it ends. It may stay open for days,
+	// until the backend stops.
 	x.countRequest(x.code)
 	stream := resp.Body
 	x.stopStreamWatch = context.AfterFunc(x.server.streams, func() { stream.Close() })
@@ -240,8 +243,8 @@ func (x *exchange) onResponse(resp *http.Response) error {
 	return nil
 }
 
-// closeWhenDeselected closes a stream when its copy leaves the pool, as after losing a select check. It returns when the
-// request ends.
+// closeWhenDeselected closes a long-lived stream when its backend is removed from the pool, for example because it is no
+// longer the primary. It returns when the request ends.
 func (x *exchange) closeWhenDeselected(stream io.Closer) {
 	for t := x.server.routing.Load(); t.pools[x.target].has(x.chosen.endpoint); t = x.server.routing.Load() {
 		select {
@@ -282,8 +285,8 @@ func (x *exchange) onError(w http.ResponseWriter, _ *http.Request, err error) {
 	http.Error(w, text, code)
 }
 
-// finish releases the request's resources and counts a response that was passed on. A response that the copy broke off
-// counts as 502.
+// finish frees the request's resources, and adds the backend's response to the metrics if that has not happened yet. A
+// response that the backend cut short is recorded as a 502.
 func (x *exchange) finish() {
 	defer x.decrementOpenRequests()
 	if x.upload != nil {
@@ -304,7 +307,9 @@ func (x *exchange) finish() {
 		paths.recordWorkingPath(x.in.URL.Path)
 	} else if x.code/100 == 5 && paths.isIgnorablePathFailure(x.in, x.routePath, time.Now()) {
 		x.stray = true
-		defer x.chosen.counter.countStray() // deferred until the error is counted, so that strays never outnumber errors
+		// Count this as an ignorable error only after it has been counted as an error. Readers subtract the one count from
+		// the other, and the result must not be negative.
+		defer x.chosen.counter.countStray()
 	}
 	x.countRequest(x.code)
 }

@@ -93,8 +93,8 @@ func (x *exchange) logAccess() {
 		"status", cmp.Or(x.client.status, http.StatusOK), "bytes", x.client.written, "ms", time.Since(x.begun).Milliseconds(), "app", x.target.app)
 }
 
-// answerChallenge answers an ACME HTTP-01 challenge for any token, without knowing the order. That is safe because the
-// answer is valid only for the mesh's account (RFC 8555, section 8.3).
+// answerChallenge answers an ACME HTTP-01 challenge statelessly, for any token. That is safe because the response is valid
+// only for the mesh's own ACME account (RFC 8555, section 8.3).
 func answerChallenge(w http.ResponseWriter, token, thumbprint string) {
 	if thumbprint == "" || token == "" || len(token) > maxTokenLength || strings.ContainsFunc(token, notBase64URL) {
 		http.Error(w, "no such challenge", http.StatusNotFound)

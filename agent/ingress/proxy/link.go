@@ -19,8 +19,9 @@ import (
 
 const (
 	maxAnswerHeaderBytes = 1 << 20
-	// requestEndTimeout is how long a complete response waits for its request body to be sent, and how long the copy then
-	// has to close the connection.
+	// requestEndTimeout is the grace period for ending a request with a body cleanly. A backend may finish its response
+	// before the upload is complete; the proxy then waits this long for the upload. After that, it waits as long again for
+	// the backend to close the connection first.
 	requestEndTimeout = 50 * time.Millisecond
 )
 
@@ -139,7 +140,7 @@ func (l *backendConn) receive(r *http.Request) (*http.Response, error) {
 			return resp, nil
 		case r.Body == nil && r.ProtoAtLeast(1, 1): // HTTP/1.0 has no 1xx; and with a body, net/http may itself write "100 Continue"
 			trace := httptrace.ContextClientTrace(r.Context())
-			if trace == nil { // the trial of an ejected copy has no client
+			if trace == nil { // this is a background probe, so there is no client to forward the response to
 				continue
 			}
 			if err := trace.Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
@@ -164,7 +165,8 @@ func (t *connLease) Read(p []byte) (int, error) {
 	n, err := t.body.Read(p)
 	if err == io.EOF {
 		t.end(!t.last && t.link.r.Buffered() == 0 && t.awaitRequestSent())
-		t.body, t.last = http.NoBody, true // another request may be using the connection now
+		// Make further reads return EOF without touching the connection, which may already be serving another request.
+		t.body, t.last = http.NoBody, true
 	}
 	return n, err
 }

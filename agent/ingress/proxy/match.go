@@ -65,7 +65,8 @@ func (s *site) match(path string) (route *Route, ambiguous bool) {
 			continue
 		}
 
-		// The segment has no route as it stands, but a server may cut it at a separator, or skip it as empty.
+		// No route matches this segment literally. But a backend might normalise it, reading "admin;x" as "admin" or
+		// ignoring ".". Check whether that could lead to another route.
 		head := segment
 		if i := strings.IndexAny(segment, `/\;`); i >= 0 {
 			head = segment[:i]

@@ -12,7 +12,7 @@ const (
 	// The process counts as idle if it allocates less than quietBytes within quietTime.
 	quietTime  = 5 * time.Second
 	quietBytes = 1 << 20
-	// releaseBytes is how much a process must have allocated for a release to be worth its time.
+	// releaseBytes is how much must have been allocated before it is worth returning memory to the kernel again.
 	releaseBytes = 8 << 20
 )
 
@@ -25,7 +25,9 @@ func ReleaseMemory(ctx context.Context) {
 		return sample[0].Value.Uint64()
 	}
 	releaseMemoryWhenIdle(ctx, allocated, func() {
-		runtime.GC() // collect twice: only the second collection empties sync.Pools, and each one halves a stack
+		// FreeOSMemory runs a collection too. Two are needed to empty the sync.Pools. They also shrink idle goroutine stacks
+		// further, since each collection can only halve a stack.
+		runtime.GC()
 		debug.FreeOSMemory()
 	})
 }

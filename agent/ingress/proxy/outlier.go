@@ -12,20 +12,20 @@ import (
 // A copy is an outlier if it fails while another copy of its version works. The pool then ejects it, and tries it again
 // later. The figures are the defaults of Envoy's outlier detection.
 const (
-	outlierStreak      = 5                // consecutive requests that must fail or get no response
+	outlierStreak      = 5                // failed or unanswered requests in a row after which a copy may be ejected
 	firstEjection      = 30 * time.Second // length of the first ejection; each further one is longer by as much
 	longestEjection    = 5 * time.Minute
 	ejectionResetAfter = 10 * time.Minute // after so long in service, a copy's count of ejections is reset
 
-	// siblingFailures is the most failures, among its last 32 requests, with which another copy of the same version still
-	// counts as working.
+	// A failing copy is ejected only if another copy of the same version is healthy. siblingFailures is how many of its last
+	// 32 requests a healthy copy may have failed.
 	siblingFailures = 3
 	// minHangTime is the minimum time without any response after which a copy counts as hanging.
 	minHangTime = 5 * time.Second
 
-	// A trial is a request that tests an ejected copy. For the duration trialPreference after a trial becomes due, only a
-	// request that is safe to repeat is used. The ejected copy then gets a duplicate, with at least trialTimeout to respond,
-	// while another copy answers the client.
+	// An ejected copy is retested with a real request, called a trial. The preferred trial is a duplicate of a GET or HEAD,
+	// because another copy can answer the client meanwhile. trialTimeout is the minimum time allowed for that duplicate.
+	// trialPreference is how long to wait for such a request before any request will do.
 	trialTimeout    = time.Second
 	trialPreference = 10 * time.Second
 	trialGap        = 5 * time.Second // minimum time between the starts of two trial requests
@@ -38,7 +38,7 @@ type copyHealth struct {
 	lastSuccess time.Time // time of the last successful request
 
 	failures     int       // consecutive failures
-	unanswered   int       // requests that were sent since the last outcome
+	unanswered   int       // requests sent since the copy last responded or a dial failed
 	failingSince time.Time // when the current streak of failures began
 	waitingSince time.Time // when the first unanswered request was sent
 
@@ -49,8 +49,9 @@ type copyHealth struct {
 	returnedAt time.Time
 }
 
-// recordSent records that a request without a body was sent. hangs is true if more than outlierStreak requests have had no
-// response for at least limit; since is when the first of them was sent.
+// recordSent counts a bodyless request as awaiting a response, and checks whether the copy is hung. It is hung if more than
+// outlierStreak requests are unanswered, and the first was sent at least hangThreshold ago. The returned time is when that
+// first request was sent.
 func (r *copyHealth) recordSent(now time.Time, limit time.Duration) (since time.Time, hangs bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,15 +61,17 @@ func (r *copyHealth) recordSent(now time.Time, limit time.Duration) (since time.
 	return r.waitingSince, r.unanswered > outlierStreak && now.Sub(r.waitingSince) >= limit && r.ejectedAt.IsZero()
 }
 
-// resetUnanswered records that the copy does not hang: it has begun a response, or it accepts no connection at all.
+// resetUnanswered restarts hang detection. Call it when a response begins. Also call it when a dial fails, because that
+// request never reached the copy and must not count as unanswered.
 func (r *copyHealth) resetUnanswered() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unanswered = 0
 }
 
-// recordSuccess records a successful request, and returns an ejected copy to service. If the request began before the
-// ejection, the copy returns only if it was ejected for hanging, because a failing copy may still answer some requests.
+// recordSuccess records a successful request, and returns an ejected copy to service. Any success ends an ejection for
+// hanging. An ejection for errors ends only if the request was sent after it, since an older request says nothing about a
+// recovery.
 func (r *copyHealth) recordSuccess(begun, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

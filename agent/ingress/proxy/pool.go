@@ -34,8 +34,9 @@ type pool struct {
 	wakeDeadline  time.Time // until when requests wait for an app that is scaling up from zero
 }
 
-// updateWakeDeadline lets requests wait up to wakeTimeout for the app's first copy, if the app scales up from a count of 0
-// while a request is open. before is the pool in the previous table, or nil.
+// updateWakeDeadline handles scale from zero. If the app starts scaling up while requests are waiting, they may wait up to
+// wakeTimeout for its first copy. The change is detected by comparing with the app's pool in the previous routing table,
+// which may be nil.
 func (p *pool) updateWakeDeadline(asleep bool, before *pool) {
 	switch p.asleep = asleep; {
 	case asleep || before == nil || len(p.backends) > 0:
@@ -52,8 +53,8 @@ type backend struct {
 	copy    int
 }
 
-// newPool returns the pool for a route's backends. It reuses the endpoints of the previous routing table, which the map
-// before holds. The caller holds s.mu.
+// newPool builds the pool for a route's backends. Backends that were in the previous routing table keep their connections
+// and health state. The caller holds s.mu.
 func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
 	p := &pool{noCopyCounter: s.counters.counterFor(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + cookieID(r.Target())}
 	p.turn.Store(rand.Uint32()) // start at random, or frequent table updates would favour the first copy

@@ -22,7 +22,7 @@ const (
 	minUnackedProbes = 3
 
 	inspectInterval  = 500 * time.Millisecond
-	slowInspectTicks = 10 // ticks between two inspections of a connection that has the long timeout
+	slowInspectTicks = 10 // connections not subject to shortSilenceTimeout are checked only every 10th tick
 )
 
 var errSilent = errors.New("the host of the copy does not answer")
@@ -80,8 +80,8 @@ func (ss *deadHostMonitor) inspect() {
 	}
 }
 
-// isHostSilent reports whether the copy's host has acknowledged nothing for silenceTimeout. If brief is set, it uses
-// shortSilenceTimeout instead, and also makes the kernel probe an idle connection every second.
+// isHostSilent reports whether the copy's host has acknowledged nothing for silenceTimeout. With useShortTimeout, the limit
+// is shortSilenceTimeout, and the kernel probes an idle connection every second.
 func (s *monitoredConn) isHostSilent(brief bool) bool {
 	var info *unix.TCPInfo
 	raw, err := s.SyscallConn()

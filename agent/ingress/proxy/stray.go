@@ -13,21 +13,24 @@ import (
 // is therefore "stray", and does not count against the app. This applies to only one path at a time, and to at most
 // straysPerMinute requests a minute.
 const (
-	straysPerMinute    = 20
-	strayPathRetention = 10 * time.Minute // time after a broken path's last failure until another path may count as stray
+	straysPerMinute = 20
+	// Errors are ignored for only one broken URL at a time. strayPathRetention is how long that URL must go without an error
+	// before another one can take its place.
+	strayPathRetention = 10 * time.Minute
 )
 
-// knownPaths remembers which paths of an app have worked. It is safe for concurrent use.
+// knownPaths remembers for which URL paths an app has returned a successful response. That distinguishes an outage from a
+// URL that has always been broken. It is safe for concurrent use.
 type knownPaths struct {
 	seed maphash.Seed
-	// worked is a bitmap of the hashes of the paths that have worked. A large site sets all bits, but it has enough other
-	// requests to outweigh a crawler.
+	// worked is a Bloom filter of the paths that have had a successful response. On a large site it fills up, and then no
+	// error is ignored. That is acceptable: with so much traffic, one broken URL hardly affects the error rate.
 	worked [64]atomic.Uint64
 
 	mu     sync.Mutex
 	stray  uint64    // the hash of the broken path
 	last   time.Time // time of the broken path's last failure
-	minute time.Time // start of the minute in which the field strays is counted
+	minute time.Time // start of the current one-minute window for the limit on ignored errors
 	strays int
 }
 
@@ -41,8 +44,9 @@ func (k *knownPaths) recordWorkingPath(path string) {
 	}
 }
 
-// isIgnorablePathFailure reports whether a 5xx response to r should not count against the app: r reads the one broken path that has never
-// worked. The route's own path never counts as stray.
+// isIgnorablePathFailure reports whether a 5xx response should be left out of the app's error rate. That applies to a GET or
+// HEAD of a URL that has never succeeded, as when a crawler follows a bad link. Only one such URL is tolerated at a time, at
+// a limited rate, and never the route's root path.
 func (k *knownPaths) isIgnorablePathFailure(r *http.Request, routePath string, now time.Time) bool {
 	hash := maphash.String(k.seed, r.URL.Path)
 	word, mask := k.bitFor(hash)

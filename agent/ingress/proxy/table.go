@@ -30,17 +30,20 @@ type Route struct {
 	Plain bool   `json:"plain,omitempty"` // serve the route over HTTP, instead of redirecting to HTTPS
 	ACME  bool   `json:"acme,omitempty"`  // HTTP-01 challenges for the name are answered
 
-	Asleep   bool `json:"asleep,omitempty"`   // the app is scaled to zero, and a request may scale it up
-	Selected bool `json:"selected,omitempty"` // a check selects the copies; a copy's streams are closed when it is deselected
-	Down     bool `json:"down,omitempty"`     // the mesh considers the hosts of all the route's backends failed
+	Asleep bool `json:"asleep,omitempty"` // the app is scaled to zero, and a request may scale it up
+	// Selected is true if only copies with a certain role, such as the primary, get this route's traffic. Open streams to a
+	// copy are closed when it loses the role.
+	Selected bool `json:"selected,omitempty"`
+	Down     bool `json:"down,omitempty"` // the mesh considers the hosts of all the route's backends failed
 
 	Guard    *Guard `json:"guard,omitempty"`
 	Redirect string `json:"redirect,omitempty"` // Redirect and Sticky are as in intent.Route
 	Sticky   bool   `json:"sticky,omitempty"`
 }
 
-// Guard restricts a route to certain client networks. Guard.Port replaces Route.Port, so that an ingress process of an
-// earlier release, which would ignore the restriction, finds no copy.
+// Guard restricts a route to certain client networks. A restricted route names its backend port here instead of in
+// Route.Port. So an older ingress that does not know this type fails closed: it cannot find the backends, rather than
+// serving them to everyone.
 type Guard struct {
 	Port    string         `json:"port"`
 	Clients []netip.Prefix `json:"clients"`

@@ -29,7 +29,7 @@ type Traffic struct {
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have been waiting for longer than hangTimeout
 	Open      uint64 `json:"open,omitempty"`      // requests in progress, not yet in Codes; set only in the entry without a Version
 
-	Stray uint64 `json:"stray,omitempty"` // 5xx responses for one URL that never worked, not held against the app; see knownPaths
+	Stray uint64 `json:"stray,omitempty"` // 5xx responses left out of the error rate because the URL has always been broken
 
 	Copies map[int]CopyTraffic `json:"copies,omitempty"` // request counts by copy number; the method Add ignores them
 }
@@ -37,7 +37,7 @@ type Traffic struct {
 // CopyTraffic counts the requests to one copy.
 type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
-	Failed   uint64 `json:"failed"` // requests that got a 5xx, were abandoned, or bypassed the copy as an outlier
+	Failed   uint64 `json:"failed"` // 5xx responses, abandoned requests, and requests rerouted while it was ejected
 	Outlier  bool   `json:"outlier,omitempty"`
 }
 
@@ -118,9 +118,11 @@ func (s *Server) Traffic() []Traffic {
 }
 
 type counter struct {
-	unusedSince time.Time // when the version left the table; guarded by Server.mu
+	unusedSince time.Time // when this app version was removed from the routing table; guarded by Server.mu
 	open        atomic.Int64
-	paths       *knownPaths // the app's URL paths that have worked; set only in the counter without a version
+	// paths tracks the URL paths that have succeeded. It covers all versions of the app, so only the app-wide counter has
+	// it: the one whose version is "".
+	paths *knownPaths
 
 	mu      sync.Mutex
 	counts  Traffic
@@ -156,8 +158,8 @@ func (c *counter) slowResponseThreshold(least time.Duration) time.Duration {
 	return max(least, 2*c.slowest)
 }
 
-// countBypassAsFailure counts a request that was kept from an ejected copy as a failure of that copy. A reflex that watches the
-// copy's failed requests then still sees the fault.
+// countBypassAsFailure charges an ejected copy with a failure for a request that went to another copy instead. Otherwise the
+// ejection would hide the fault from self-healing rules that watch the copy's error rate.
 func (c *counter) countBypassAsFailure(outlier *backend) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,7 +175,7 @@ func (c *counter) countStray() {
 	c.counts.Stray++
 }
 
-// count records a finished request. asked is the copy that got it, or nil if it reached none.
+// count records a finished request. The backend is nil if the request reached none.
 func (c *counter) count(code int, took time.Duration, asked *backend) {
 	bucket, _ := slices.BinarySearch(Bounds[:], took)
 	c.mu.Lock()
@@ -205,7 +207,8 @@ type appVersion struct{ app, version string }
 
 type counters map[appVersion]*counter
 
-// markAllUnused marks all counters as no longer in the table. A new table then reclaims its own with counterFor.
+// markAllUnused starts the expiry of all counters before a new routing table is built. Building the table calls counterFor,
+// which cancels the expiry for each version that is still routed.
 func (cs counters) markAllUnused() {
 	cs.expire()
 	now := time.Now()

@@ -14,14 +14,15 @@ import (
 const (
 	maxBuffered    = 16 << 20 // limit on the bytes buffered for one request body
 	maxAllBuffered = 64 << 20 // limit on the bytes buffered for all bodies, not counting the first piece of each
-	// A body without a length may be a stream, whose client waits for the response. Its buffering ends when one piece takes
-	// pieceTimeout, or all pieces take bufferTimeout.
+	// A request body of unknown length may be a stream that will not end until the client gets a response. So the proxy
+	// stops buffering and forwards the request if the body is slow. pieceTimeout limits the wait for each chunk, and
+	// bufferTimeout the total.
 	pieceTimeout  = 2 * time.Second
 	bufferTimeout = 30 * time.Second
 )
 
-// pieceTimeoutFor returns how long to wait for one piece of a body without a length. Forms and JSON get more time, because
-// they are seldom streams. The result stays below bodyTimeout.
+// pieceTimeoutFor returns how long to wait for each chunk of a request body of unknown length. Forms and JSON get more time,
+// because they are seldom streams. The result stays below bodyTimeout.
 func pieceTimeoutFor(h http.Header) time.Duration {
 	if hasContentType(h, "application/json") || hasContentType(h, "multipart/form-data") || hasContentType(h, "application/x-www-form-urlencoded") {
 		return 10 * pieceTimeout
@@ -50,12 +51,12 @@ func (u *upload) buffer(r *http.Request) error {
 	case r.ContentLength < 0:
 		piped := newPipedBody(u.rest)
 		u.rest, u.pipe, pieceSize = piped, piped, bufferSize
-		defer func() { _ = piped.SetReadDeadline(time.Time{}) }() // fails once the body has ended
+		defer func() { _ = piped.SetReadDeadline(time.Time{}) }() // clear the deadline; an error only means that the body has already ended
 	}
 
 	for size == 0 || size <= maxBuffered && u.reserve(pieceSize) {
 		if u.pipe != nil {
-			_ = u.pipe.SetReadDeadline(time.Now().Add(min(pieceTimeoutFor(r.Header), time.Until(deadline)))) // fails once the body has ended
+			_ = u.pipe.SetReadDeadline(time.Now().Add(min(pieceTimeoutFor(r.Header), time.Until(deadline)))) // an error only means that the body has already ended
 		}
 		piece, err := readPiece(u.rest, pieceSize)
 		u.pieces, size = append(u.pieces, piece), size+int64(len(piece))

@@ -26,7 +26,7 @@ type Config struct {
 // blocks.
 type Keeper struct {
 	cfg  Config
-	wake chan struct{} // capacity 1; signals Run that a finding or a limit has changed
+	wake chan struct{} // capacity 1; wakes Run when the host's faults or the cordon settings change
 
 	mu    sync.Mutex
 	state State
@@ -35,7 +35,8 @@ type Keeper struct {
 // New returns a Keeper for a host that is not cordoned.
 func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// Run updates the cordon whenever a finding or a limit changes, until ctx ends.
+// Run cordons and uncordons this host until ctx ends. It decides again whenever a fault appears or clears, or the cordon
+// settings change.
 func (k *Keeper) Run(ctx context.Context) error {
 	for {
 		limits, thawed := k.cfg.Limits()
@@ -61,7 +62,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// Wake makes the Keeper read its limits again.
+// Wake makes Run read the cordon settings again.
 func (k *Keeper) Wake() { wakeup.Send(k.wake) }
 
 // Current returns the cordon of this host. Its cause is empty while the host is in service.
@@ -71,13 +72,12 @@ func (k *Keeper) Current() api.Cordon {
 	return k.state.current
 }
 
-// DiskChanged records whether the disk accepts writes. why is the reason for failed writes as package durable reports it, or
-// "" if writes succeed.
+// DiskChanged records whether the disk accepts writes. The argument is the reason why writes fail, or "" if they succeed.
 func (k *Keeper) DiskChanged(why string) {
 	switch {
 	case why == "":
 		k.setFinding(Disk, api.Cordon{})
-	case durable.LacksSpace(why): // a full disk can still store the leader's orders, thanks to reserved spare files
+	case durable.LacksSpace(why): // less severe: thanks to reserved space, the host can still save its assignments
 		k.setFinding(Disk, api.Cordon{Cause: topology.CordonDiskFull, Why: why})
 	default:
 		k.setFinding(Disk, api.Cordon{Cause: topology.CordonDisk, Why: why})
@@ -95,7 +95,7 @@ func (k *Keeper) Judged(verdict reach.Verdict) {
 	}
 }
 
-// RulesChanged records the names of the reflexes that cordon this host.
+// RulesChanged records the names of the reflex rules that currently ask to cordon this host.
 func (k *Keeper) RulesChanged(rules []string) {
 	if len(rules) == 0 {
 		k.setFinding(Rules, api.Cordon{})

@@ -1,6 +1,7 @@
-// Package cordon takes this host out of service while it is unfit, and returns it to service afterwards. Three sources can
-// find it unfit: its disk, other hosts, and its reflexes. The state is only in memory, so that it works on a broken disk. It
-// reaches the other hosts by gossip, and the leader in the host's report.
+// Package cordon takes this host out of service while it is unhealthy, and returns it to service afterwards. There are three
+// triggers: disk writes fail, other hosts cannot reach this one, or a reflex rule asks for a cordon. The cordon state is
+// kept only in memory, so that cordoning works even with a broken disk. The agent gossips that state to the other hosts and
+// includes it in its reports to the leader.
 package cordon
 
 import (
@@ -10,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Source is a part of the agent that can find its host unfit. If several do, the one with the lowest value names the cause.
+// Source identifies a health check that can cordon this host. If several checks fail, the first in the list below is
+// reported as the cause.
 type Source int
 
 // The sources that can find a host unfit, in order of precedence.
@@ -21,8 +23,8 @@ const (
 	numSources
 )
 
-// A host that has recovered stays cordoned for firstHold. If it becomes unfit again less than relapseWithin after that wait
-// has ended, the next wait is twice as long, up to longestHold.
+// These constants set the back-off for a flapping host. After it recovers, a host stays cordoned for firstHold. The wait
+// doubles with each relapse, up to longestHold. It is reset once the host has been back in service for relapseWithin.
 const (
 	firstHold     = 10 * time.Second
 	longestHold   = 16 * time.Minute
@@ -44,11 +46,11 @@ type State struct {
 	holdUntil time.Time // end of the latest wait between the host's recovery and its return to service
 }
 
-// Find records the finding of a source. A finding with an empty cause means that the source finds nothing wrong.
+// Find records the latest result of one health check. A fault with an empty cause means that the check passes.
 func (s *State) Find(source Source, finding api.Cordon) { s.findings[source] = finding }
 
-// Step returns the host's cordon at the time now, and when to call Step again even without a new finding. A zero wake means
-// that no such call is needed.
+// Step decides whether the host is cordoned at the given time, and returns the cordon state. While a recovered host waits to
+// return to service, recheckAt is the time at which to call Step again. Otherwise it is zero.
 func (s *State) Step(now time.Time, limits Limits) (current api.Cordon, wake time.Time) {
 	finding := s.worstFinding()
 	wasUnfit := s.current.Cause != "" && s.current.Cause != topology.CordonReturning

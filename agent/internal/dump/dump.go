@@ -48,7 +48,7 @@ func Pending(dir string) bool {
 	return err == nil
 }
 
-// Open returns the dump of dir, and the command that Stage has stored.
+// Open opens the dump that is waiting in dir to be loaded. It also returns the command line that loads the dump.
 func Open(dir string) (data *os.File, command []string, err error) {
 	text, err := openRegular(filepath.Join(dir, commandFile))
 	if err != nil {
@@ -74,8 +74,8 @@ func openRegular(path string) (*os.File, error) {
 	return f, nil
 }
 
-// EmptyVolumes deletes the files that an earlier start or load has left in the volumes of dir. The volumes' directories
-// stay, or the data would count as missing.
+// EmptyVolumes deletes the contents of the named volumes below dir, so that a dump is loaded into clean volumes. It keeps
+// the volume directories themselves, because the agent treats a missing one as lost data.
 func EmptyVolumes(dir string, volumes []string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -43,14 +43,16 @@ const (
 	maxWitnesses = 8
 )
 
-// ErrGaveWay ends the services of a member that has found another machine using its identity.
+// ErrGaveWay means that this machine has given up its host identity, because another machine uses the same one. The agent
+// then stops its mesh services.
 var ErrGaveWay = errors.New("another machine works with this host's identity")
 
-// Record is the record that a host stores when it yields its identity to another machine.
+// Record describes a conflict between two machines with the same host identity. The machine that gives up the identity
+// stores it.
 type Record struct {
 	HostID string   `json:"host_id"` // ID of the host identity that this machine gave up
 	Addr   string   `json:"addr"`    // mesh address of this machine
-	Other  string   `json:"other"`   // mesh address of the machine that keeps the identity
+	Other  string   `json:"other"`   // mesh address of the other machine, which goes on running as this host
 	Peers  []string `json:"peers"`   // mesh addresses of other hosts
 }
 
@@ -69,28 +71,31 @@ type Config struct {
 type Guard struct {
 	cfg Config
 
-	twin            cloneSighting
-	acceptedMachine atomic.Value  // string: IP address of the other machine that the leader accepts as this host, or ""
-	outranked       chan struct{} // cap 1: the leader accepts another machine's reports for this identity
+	twin cloneSighting
+	// acceptedMachine holds a string, normally "". If the leader treats another machine as the owner of this host's
+	// identity, it is that machine's IP address.
+	acceptedMachine atomic.Value
+	outranked       chan struct{} // capacity 1; wakes Run when the leader has chosen the other machine
 	givesWay        atomic.Bool
 }
 
-// NewGuard returns a Guard. It looks for no other machine until Run is called.
+// NewGuard returns a Guard. Call Run to start the detection.
 func NewGuard(cfg Config) *Guard { return &Guard{cfg: cfg, outranked: make(chan struct{}, 1)} }
 
-// GivesWay reports whether this host has begun to yield its identity.
+// GivesWay reports whether this machine has found that it is a clone of another one, and has begun to withdraw from the
+// mesh.
 func (g *Guard) GivesWay() bool { return g.givesWay.Load() }
 
-// SetAcceptedMachine records the IP address of the machine whose reports the leader accepts for this identity. ip is
-// empty if that is this machine.
+// SetAcceptedMachine records the leader's choice when two machines claim to be this host. The argument is the IP address of
+// the other machine if the leader chose that one, and "" otherwise.
 func (g *Guard) SetAcceptedMachine(ip string) {
 	if g.acceptedMachine.Store(ip); ip != "" {
 		wakeup.Send(g.outranked)
 	}
 }
 
-// hostsToAsk returns the hosts to ask for another machine with this identity, none if there is no
-// sign of one.
+// hostsToAsk returns the addresses of hosts that may know where a clone of this machine runs. It returns nil unless gossip
+// or the leader has signalled an identity conflict.
 func (g *Guard) hostsToAsk() []string {
 	if _, err := g.cfg.Pool.JoinState(); IsNameRefused(err) {
 		return witnessAddrs(g.cfg.Self.Name, g.cfg.Pool.Listed())
@@ -150,9 +155,9 @@ func witnessAddrs(name string, listed []gossip.Member) (out []string) {
 	return out
 }
 
-// FindOwner returns the address of another machine that uses the identity in d, or "" if none is known. It asks
-// that machine directly or through another host. The request also notifies that machine of the conflict, or of its end
-// if over is set.
+// FindOwner returns the address of the other machine that uses this host's identity, or "" if it finds none. It contacts
+// that machine directly or through another host. The request also notifies that machine of the conflict. Pass resolved =
+// true to announce that the conflict has ended.
 func FindOwner(ctx context.Context, l *mesh.Links, life, name string, d Record, over bool) string {
 	for _, addr := range d.Peers {
 		actx, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -184,8 +189,8 @@ func isThisMachine(addr, self string) bool {
 	})
 }
 
-// NoteDuplicate sets the host note that another machine has this identity, or clears it if over
-// is set. The note expires.
+// NoteDuplicate shows a warning on this host that a clone of it exists at cloneAddr. The warning expires unless the call is
+// repeated. With resolved = true, it is cleared at once.
 func (g *Guard) NoteDuplicate(at string, over bool) {
 	if over {
 		g.twin.record("")
@@ -200,7 +205,8 @@ func (g *Guard) NoteDuplicate(at string, over bool) {
 	g.cfg.Notes.Set(health.HostIdentity, "identity", text)
 }
 
-// ExpireNote clears the host note about a clone that has stopped reporting. The agent calls it periodically.
+// ExpireNote clears the warning that this host has a clone, once the clone has stopped sending heartbeats. The agent calls
+// it periodically.
 func (g *Guard) ExpireNote() {
 	if g.twin.clearIfExpired() {
 		g.cfg.Notes.Set(health.HostIdentity, "identity", "")
@@ -214,7 +220,7 @@ type cloneSighting struct {
 	at   time.Time
 }
 
-// record records a report of the clone, and reports whether its text has changed.
+// record stores the warning text with the current time, and reports whether the text has changed.
 func (t *cloneSighting) record(text string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -223,7 +229,7 @@ func (t *cloneSighting) record(text string) bool {
 	return changed
 }
 
-// clearIfExpired reports whether the clone has been silent for noteTTL. It returns true only once for each silence.
+// clearIfExpired clears the warning text if it has not been refreshed for noteTTL, and reports whether it did so.
 func (t *cloneSighting) clearIfExpired() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

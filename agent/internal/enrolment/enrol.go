@@ -1,5 +1,5 @@
-// Package enrolment gives a host its identity in a mesh. NewMesh creates the identity of the first host. Every other
-// host calls Enrol with a join token, and the Port of a member answers it. The agent stores the identity.
+// Package enrolment gives a host its identity in a mesh. NewMesh creates the identity of the first host. Every other host
+// calls Enrol, which presents a join token to the join server of an existing member. The agent stores the identity.
 package enrolment
 
 import (

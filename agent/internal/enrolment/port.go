@@ -26,11 +26,12 @@ type PortConfig struct {
 
 	// AddressMayChange is true if the agent, and not the user, has chosen the advertised address.
 	AddressMayChange bool
-	// SwitchAddress makes this host advertise addr, and prefer network from then on. It returns once addr is advertised.
+	// SwitchAddress changes this host's advertised address, and returns once the change is in effect. The given network is
+	// preferred whenever the host has to choose an address again.
 	SwitchAddress func(ctx context.Context, addr netip.Addr, network netip.Prefix) error
 }
 
-// Port accepts hosts that join, and forwards their requests to the leader.
+// Port accepts connections from joining hosts, and forwards their requests to the leader.
 type Port struct {
 	cfg    PortConfig
 	joins  sync.WaitGroup // the joins in progress

@@ -12,21 +12,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// Virtual machines on a desktop all have the same address behind the NAT of their default route, and reach each other
-// through a second interface. A host cannot detect that by itself, but a join reveals it. The joining host then
-// advertises an address in the network through which it reaches the members. The first host learns that its address is
-// shared, and switches to the one at which the joining host reached it.
+// This file handles hosts that have the same IP address. For example, virtual machines on a desktop often all get the same
+// address on their NAT interface, and can reach each other only through a second interface. The clash first shows during a
+// join. The joining host avoids it by advertising an address in the network that leads to the mesh. The seed host, if it is
+// still the only member, switches to the address at which the joining host reached it.
 
 // joinAddresses holds the addresses of a seed and a joining host, as the seed sees them.
 type joinAddresses struct {
 	seed       string
 	advertised netip.Addr   // the address that the seed advertises
 	shared     []netip.Addr // the addresses that both machines have
-	via, from  netip.Addr   // the ends of the join connection: via is the seed's, from is the joining host's
+	via, from  netip.Addr   // the two ends of the join connection
 }
 
-// check returns an error if either host advertises an address that both have, because they could not reach each other. If
-// the seed may change its address (free) and advertising m.via solves the problem, check returns move = true and no error.
+// check rejects a join if either host advertises an IP address that exists on both machines, because the other host could
+// not reach it there. The seed can often fix its own clash by advertising the address at which the join request arrived. If
+// it can and is allowed to, check returns mustSwitch = true and no error.
 func (m joinAddresses) check(req trust.JoinRequest, free bool) (move bool, err error) {
 	switch {
 	case slices.Contains(m.shared, req.Advertise):
@@ -49,8 +50,9 @@ func (joinAddresses) sharedAddressError(host, other string, advertised, better n
 	return &trust.JoinRefused{Why: fmt.Sprintf("host %s advertises %s, but host %s has that address too and cannot reach it there; %s, then join again", host, advertised, other, remedy)}
 }
 
-// admit refuses a request that came over conn if either host advertises an address that both have, and otherwise
-// forwards it. This host changes its address only after the leader has accepted the token.
+// admit checks a join request for an IP address clash between the two hosts, and then forwards it to the leader. This host
+// may resolve a clash by advertising another address, but only after the leader has accepted the join token. A clash that it
+// cannot resolve fails the join.
 func (p *Port) admit(ctx context.Context, conn net.Conn, req trust.JoinRequest) (trust.JoinResponse, error) {
 	if len(req.Addrs) == 0 {
 		return p.forward(ctx, req)

@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Choose picks the address by which other hosts reach this one. That is the bind address if it is specific.
-// Otherwise it is the best-ranked address, if possible within network.
+// Choose picks the IP address that this host advertises to other hosts. It uses the bind address unless that is a wildcard.
+// Otherwise it takes the host's most suitable address, looking first in the preferred network.
 func Choose(bind string, network netip.Prefix) (string, error) {
 	if ip := net.ParseIP(bind); ip != nil && !ip.IsUnspecified() {
 		return bind, nil
@@ -46,14 +46,15 @@ type Interface struct {
 // only while there is no better one.
 const (
 	RankNone   = iota // unreachable, or not an address of this host
-	RankBridge        // the address of a local bridge, which every host may have too
+	RankBridge        // on a local bridge such as docker0; other hosts may have the same address
 	RankPublic
 	RankPublicOutward
 	RankPrivate
 	RankPrivateOutward
 )
 
-// Rank returns the rank of ip, which is an address of this interface.
+// Rank scores how suitable one of this interface's addresses is for advertising to other hosts. The result is one of the
+// Rank constants; higher is better.
 func (i Interface) Rank(ip net.IP) int {
 	private := ip.IsPrivate() && ip.To4() != nil
 	switch {
@@ -136,7 +137,8 @@ func FromIP(ip net.IP) netip.Addr {
 	return addr.Unmap()
 }
 
-// RestrictToNetwork keeps only the addresses within network. If the host has none there, it returns found unchanged.
+// RestrictToNetwork filters the interfaces down to their addresses in the given network. If no address matches, it returns
+// the list unfiltered.
 func RestrictToNetwork(found []Interface, network netip.Prefix) []Interface {
 	var out []Interface
 	for _, i := range found {
@@ -163,7 +165,7 @@ func NetworkOf(found []Interface, addr netip.Addr) (netip.Prefix, Interface) {
 	return netip.Prefix{}, Interface{}
 }
 
-// WithMinRank lists the addresses whose rank is at least rank.
+// WithMinRank lists the addresses that Interface.Rank scores at minRank or higher.
 func WithMinRank(found []Interface, rank int) (out []netip.Addr) {
 	for _, i := range found {
 		for _, ip := range i.Addrs {
@@ -175,9 +177,10 @@ func WithMinRank(found []Interface, rank int) (out []netip.Addr) {
 	return out
 }
 
-// MeshNetwork returns the network from which this host should choose its advertised address. sources are the local addresses
-// that it uses to reach the mesh's members. The result is zero (no preference) if the best-ranked address is among sources,
-// or if only the default route or a bridge leads to the members.
+// MeshNetwork detects that this host reaches the mesh through a secondary network, and returns that network so that the host
+// can advertise an address in it. The caller passes the source IPs of the routes to the mesh's members. Bridges and the
+// interface with the default route do not count as secondary. The result is zero if there is no such network, or if the
+// host's best address already leads to a member.
 func MeshNetwork(found []Interface, sources []net.IP) netip.Prefix {
 	if best, _ := Best(found); slices.ContainsFunc(sources, best.Equal) {
 		return netip.Prefix{}

@@ -30,8 +30,8 @@ func (m *Manager) Wake() {
 	wakeup.Send(m.kick)
 }
 
-// CleanupState reports whether this host has removed the files of its copies, as ordered by the assignments with the given
-// index. left describes the files that could not be removed.
+// CleanupState reports whether this host, while being removed from the mesh, has deleted the files of its copies. Only a
+// cleanup for the given index of the assignments counts. If that cleanup failed, the string says which files remain and why.
 func (m *Manager) CleanupState(index uint64) (done bool, left string) {
 	l := m.last.Load()
 	if l == nil || l.index != index {
@@ -168,7 +168,7 @@ func emptyDir(dir string) error {
 // have stopped.
 func (m *Manager) forgetMesh(ctx context.Context) {
 	m.cfg.Logger.Warn("this host has left the mesh and removes its identity", "why", describeRevocation(*m.cfg.Assignments.Current().Gone))
-	if err := m.cfg.Mesh.Raft.GiveWay(ctx, topology.Recoveries(m.cfg.Assignments.Current().Index)); err != nil { // GiveWay saves the superseded Raft log
+	if err := m.cfg.Mesh.Raft.GiveWay(ctx, topology.Recoveries(m.cfg.Assignments.Current().Index)); err != nil { // if the mesh was recovered without this voter, stop Raft and save its log
 		m.cfg.Logger.Warn("end superseded raft server", "error", err)
 	}
 	if err := m.cfg.Mesh.Pool.Leave(ctx); err != nil {

@@ -71,7 +71,8 @@ func (m *Manager) leaveGossipAndEnd(ctx context.Context) {
 // would not supervise them.
 func (m *Manager) EndCopies(ctx context.Context) error {
 	none := m.cfg.Assignments.Current()
-	// Empty the assignments. The highest index makes them newer than those of any running copy.
+	// Assign nothing to this host, which stops all copies. Use the maximum index so that this update cannot be taken for a
+	// stale one.
 	none.Assignments, none.OneOffs, none.Proofs, none.Loads, none.Leases, none.Index = nil, nil, nil, nil, nil, math.MaxUint64
 	m.cfg.Copies.Set(none)
 	for {
@@ -118,7 +119,8 @@ func (m *Manager) drainAndRetire(ctx context.Context) error {
 		}
 	}
 
-	// The leader rejects the retirement until it is safe. Keep asking for as long as a leader answers.
+	// Ask the leader to remove this host from the mesh. It refuses until that is safe, so keep asking for as long as a
+	// leader answers.
 	answered := time.Now()
 	for {
 		err := m.requestRetirement(ctx)

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 )
 
-// ErrLeft ends the services of a member that has left its mesh.
+// ErrLeft means that this host has left its mesh. The agent then stops its mesh services.
 var ErrLeft = errors.New("left")
 
 // Config configures a Manager. Every field is required.
@@ -39,7 +39,7 @@ type Manager struct {
 	last atomic.Pointer[cleanupResult]
 }
 
-// New returns a Manager. It follows no order of the leader until Run is called.
+// New returns a Manager. It does not react to "ganglion remove" until Run is called.
 func New(cfg Config) *Manager {
 	return &Manager{cfg: cfg, left: make(chan struct{}, 1), kick: make(chan struct{}, 1)}
 }

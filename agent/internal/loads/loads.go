@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package loads restores dumps into running copies of apps with peers. It fetches the whole dump first, so that the app
-// never reads an incomplete one.
+// Package loads restores a database dump from a backup into a running copy. It serves clustered apps, which are declared
+// with "peers = true". It downloads the whole dump first, so that the app never reads an incomplete one.
 package loads
 
 import (
@@ -30,25 +30,26 @@ const reportRetry = 3 * time.Second
 
 // Config configures a Loader. Every field is required.
 type Config struct {
-	// Dir is the Loader's own directory. It has one subdirectory for each load that has begun.
+	// Dir is where dumps are downloaded to. Each restore gets its own subdirectory.
 	Dir string
 
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
 	// Load feeds the dump that is staged in dir into a running copy.
 	Load func(ctx context.Context, id workload.CopyID, dir string) error
-	// Report sends the result of a load to the leader.
+	// Report notifies the leader of whether a dump was restored successfully.
 	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
 	Logger *slog.Logger
 }
 
-// Loader restores dumps into running copies as the host's assignments order it, one at a time.
+// Loader restores dumps into running copies, one at a time. The leader lists the requested restores in this host's
+// assignments.
 type Loader struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
-	running  uint64 // ID of the load order that was started last
+	running  uint64 // ID of the most recently started dump restore
 	cancel   context.CancelFunc
 }
 
@@ -57,7 +58,7 @@ func New(cfg Config) *Loader {
 	return &Loader{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
-// Set replaces this host's assignments. If a dump is being loaded and s no longer lists that load order, Set cancels it.
+// Set replaces this host's assignments. It cancels the dump restore in progress if the new assignments no longer list it.
 func (l *Loader) Set(s topology.HostAssignments) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +68,7 @@ func (l *Loader) Set(s topology.HostAssignments) {
 	wakeup.Send(l.wake)
 }
 
-// Run carries out loads until ctx ends.
+// Run restores the dumps that the leader assigns to this host, until ctx ends.
 func (l *Loader) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		loadCtx, s := l.nextLoad(ctx)
@@ -87,8 +88,8 @@ func (l *Loader) Run(ctx context.Context) error {
 	return nil
 }
 
-// nextLoad returns the current assignments, and a context for the first load order in them. The context is cancelled when
-// that order is withdrawn, and is nil if there is no order.
+// nextLoad returns the current assignments, and a context for the first dump restore that they list. The context is
+// cancelled when the leader withdraws that restore. It is nil if no restore is listed.
 func (l *Loader) nextLoad(ctx context.Context) (loadCtx context.Context, s topology.HostAssignments) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,7 +100,8 @@ func (l *Loader) nextLoad(ctx context.Context) (loadCtx context.Context, s topol
 	return loadCtx, l.assigned
 }
 
-// loadAndReport runs a load, and then reports its result repeatedly until the assignments drop the load.
+// loadAndReport restores one dump and reports the result to the leader. It repeats the report until ctx ends, which happens
+// when the leader withdraws the request.
 func (l *Loader) loadAndReport(ctx context.Context, s topology.HostAssignments, o topology.LoadOrder) {
 	var result topology.ProofResult
 	if err := l.load(ctx, s, o); err != nil {

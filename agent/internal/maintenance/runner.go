@@ -35,11 +35,11 @@ type Config struct {
 	Logger      *slog.Logger
 }
 
-// Runner carries out the orders of a maintenance on this host. It acts only on assignments
-// that a leader has confirmed to this run of the agent: a stored order may have been cancelled.
+// Runner reboots or upgrades this host when the leader asks for it. A request read from disk at startup may since have been
+// cancelled, so Runner waits until a leader confirms it.
 type Runner struct {
 	cfg    Config
-	kick   chan struct{} // capacity 1; signals that the leader has confirmed a maintenance order
+	kick   chan struct{} // capacity 1; wakes Run when the leader confirms a reboot or upgrade request
 	failed atomic.Pointer[failedOrder]
 }
 
@@ -48,21 +48,21 @@ type failedOrder struct {
 	why string
 }
 
-// New returns a Runner. It carries out no order until Run is called.
+// New returns a Runner. It does nothing until Run is called.
 func New(cfg Config) *Runner { return &Runner{cfg: cfg, kick: make(chan struct{}, 1)} }
 
 // BootID returns the id of this host's current boot.
 func (r *Runner) BootID() string { return r.cfg.BootID }
 
-// AssignmentsConfirmed is called when the mesh has confirmed that this host's assignments are current. It wakes the Runner
-// if they contain a maintenance order. It never blocks.
+// AssignmentsConfirmed wakes Run if this host's assignments ask for a reboot or an upgrade. Call it only after the mesh has
+// confirmed that they are current. It never blocks.
 func (r *Runner) AssignmentsConfirmed() {
 	if r.cfg.Assignments.Current().Maintenance != nil {
 		wakeup.Send(r.kick)
 	}
 }
 
-// Run carries out orders until ctx ends.
+// Run performs the reboots and upgrades that the leader requests, until ctx ends.
 func (r *Runner) Run(ctx context.Context) error {
 	var begun uint64
 	for {

@@ -29,9 +29,9 @@ type UpgraderConfig struct {
 	Artifacts   *artifact.Store  // holds the fetched package
 }
 
-// Upgrader carries out an order to upgrade ganglion on this host, through package upgrade. One upgrade spans up to three
-// runs of the agent: the old release, the new one, and after a rollback the old one again. Each run gets the order, and
-// waits for the outcome in the same record.
+// Upgrader upgrades ganglion on this host at the leader's request. An upgrade restarts the agent, and a rollback restarts it
+// again, so the progress is kept in a record on disk. Each restarted agent receives the same request and waits for that
+// record to show the outcome.
 type Upgrader struct {
 	cfg UpgraderConfig
 }
@@ -39,7 +39,8 @@ type Upgrader struct {
 // NewUpgrader returns an Upgrader.
 func NewUpgrader(cfg UpgraderConfig) *Upgrader { return &Upgrader{cfg: cfg} }
 
-// upgradeRecordFor returns the stored progress of the upgrade that order asks for, and whether that upgrade has begun on this host.
+// upgradeRecordFor returns the stored progress of the requested upgrade. It returns false if that upgrade has not begun on
+// this host.
 func (u *Upgrader) upgradeRecordFor(order *topology.MaintenanceOrder) (upgrade.Record, bool) {
 	if order == nil || order.Step != topology.StepUpgrade {
 		return upgrade.Record{}, false

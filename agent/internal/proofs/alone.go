@@ -15,7 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
-// whyAppCannotBeTested returns why a proof (a restore test) can only restore the files and must not start the app, or "".
+// whyAppCannotBeTested returns the reason why a restore test must only verify the files, without starting the app. It
+// returns "" if the app may be started.
 func (p *Prover) whyAppCannotBeTested(o topology.ProofOrder) string {
 	app := o.Assignment.Spec
 	if v := o.Backup.Verify; v != nil && v.FilesOnly {
@@ -51,9 +52,9 @@ func inRuntimeDir(path string) bool {
 	return path == "/tmp" || strings.HasPrefix(path+"/", "/run/")
 }
 
-// missingMountPoint returns a mount point that the app needs (for a volume, a file or a mount) but that this host lacks, or
-// "". It applies only to apps without an image: their test copy gets this host's directories read-only, so the path cannot
-// be created there.
+// missingMountPoint returns a path at which the app mounts something but which does not exist on this host, or "". This
+// matters only for an app without an image. Its restore test uses a read-only view of the host's directories as the root
+// file system, so mount points cannot be created there.
 func missingMountPoint(app intent.App) string {
 	if app.Run.Image != "" {
 		return ""
@@ -76,7 +77,8 @@ var confinedCapabilities = []string{
 	"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "IPC_LOCK", "KILL", "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW", "SETGID", "SETUID", "SYS_NICE", "SYS_RESOURCE",
 }
 
-// whyCannotIsolate returns why an app's declaration rules out running it as an isolated scratch copy, or "".
+// whyCannotIsolate returns why the app, as declared, cannot run alone in a sandbox for a restore test. It returns "" if it
+// can.
 func whyCannotIsolate(app intent.App) string {
 	run := app.Run
 	unconfined := slices.ContainsFunc(run.Capabilities, func(name string) bool {

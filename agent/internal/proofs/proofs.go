@@ -1,8 +1,8 @@
 //go:build linux
 
-// Package proofs runs the proofs (restore tests) of backups that the leader assigns to a host. A proof restores the last
-// backup of a copy into the directory of a temporary scratch copy, has package copies test the app on it, and removes the
-// files.
+// Package proofs tests that backups can be restored. The leader assigns these restore tests, also called proofs, to hosts. A
+// test restores the latest backup into a temporary directory and starts an isolated, throwaway copy of the app on it, the
+// scratch copy. Afterwards it deletes the files.
 package proofs
 
 import (
@@ -40,23 +40,24 @@ type Config struct {
 
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
 	HostPath   func(intent.Mount) (b workload.Bind, ok bool, err error)
-	// Hidden returns the directories below a resolved path that no copy may see, as for workload.Bind.Hide.
+	// Hidden lists the subdirectories of dir that must be masked when dir is mounted into a container. Symbolic links in dir
+	// must already be resolved.
 	Hidden         func(dir string) ([]string, error)
 	RunScratch     func(context.Context, copies.Scratch) error
 	AwaitNoScratch func(context.Context, workload.CopyID) error
-	// Report sends the result of a proof to the leader.
+	// Report sends the result of a restore test to the leader.
 	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
 	Logger *slog.Logger
 }
 
-// Prover runs the proofs (restore tests of backups) that are assigned to a host, one at a time.
+// Prover tests that backups can be restored. It runs the tests that the leader assigns to this host, one at a time.
 type Prover struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
-	running  uint64 // ID of the proof (restore test) that was started last
+	running  uint64 // ID of the most recently started restore test
 	cancel   context.CancelFunc
 }
 
@@ -65,8 +66,7 @@ func New(cfg Config) *Prover {
 	return &Prover{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
-// Set replaces this host's assignments, which list the proofs (restore tests of backups) that it must run. If a proof is
-// running and s no longer lists it, Set cancels that proof.
+// Set replaces this host's assignments. It cancels the restore test in progress if the new assignments no longer list it.
 func (p *Prover) Set(s topology.HostAssignments) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,8 +76,7 @@ func (p *Prover) Set(s topology.HostAssignments) {
 	wakeup.Send(p.wake)
 }
 
-// Run runs the assigned proofs (restore tests of backups) until ctx ends. An interrupted proof is started again when the
-// agent next runs.
+// Run runs the assigned restore tests until ctx ends. An interrupted test starts over when the agent next runs.
 func (p *Prover) Run(ctx context.Context) error {
 	p.removeScratchFiles()
 	for ctx.Err() == nil {
@@ -93,8 +92,8 @@ func (p *Prover) Run(ctx context.Context) error {
 	return nil
 }
 
-// nextProof returns the assignments if they list a proof (a restore test of a backup), and a context that is cancelled
-// when they no longer list it.
+// nextProof marks the first assigned restore test as running, or returns false if there is none. The returned context is
+// cancelled when the leader withdraws that test.
 func (p *Prover) nextProof(ctx context.Context) (proofCtx context.Context, s topology.HostAssignments, found bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +105,8 @@ func (p *Prover) nextProof(ctx context.Context) (proofCtx context.Context, s top
 	return proofCtx, p.assigned, true
 }
 
-// proveAndReport runs the first proof of s, and then reports its result repeatedly until the assignments drop the proof.
+// proveAndReport runs the first assigned restore test and reports the result to the leader. It repeats the report until ctx
+// ends, which happens when the leader withdraws the test.
 func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments) {
 	o := s.Proofs[0]
 	result, err := p.prove(ctx, s, o)
@@ -122,7 +122,8 @@ func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments)
 	}
 }
 
-// removeScratchFiles deletes the files of all scratch copies. They are not kept, because the backup has them.
+// removeScratchFiles deletes all files that restore tests have left on this host. They need not be retained, because they
+// came from a backup.
 func (p *Prover) removeScratchFiles() {
 	err := transfer.Remove(p.cfg.ImageDir)
 	for _, apps := range p.cfg.AppDirs {

@@ -26,10 +26,10 @@ import (
 )
 
 const (
-	// spaceReserve is the free disk space that a proof leaves to the running copies.
+	// spaceReserve is how many bytes of disk a restore test must leave free for the running apps.
 	spaceReserve    = 256 << 20
 	spaceCheckEvery = 100 * time.Millisecond
-	// proofTimeout bounds a whole proof (restore test), in case loading a dump hangs.
+	// proofTimeout limits the duration of a whole restore test, in case loading a dump hangs.
 	proofTimeout = 24 * time.Hour
 )
 
@@ -46,7 +46,7 @@ func (p *Prover) prove(ctx context.Context, s topology.HostAssignments, o topolo
 	if err := p.cfg.AwaitNoScratch(ctx, id); err != nil {
 		return result, err
 	}
-	p.removeScratchFiles() // an earlier scratch copy may have written after the last removal
+	p.removeScratchFiles() // the app of an earlier test may have written files while it was stopping
 	dir := p.cfg.CopyDir(id)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o711), os.Mkdir(dir, 0o700)); err != nil {
 		return result, err
@@ -81,14 +81,16 @@ func (p *Prover) prove(ctx context.Context, s topology.HostAssignments, o topolo
 	return result, err
 }
 
-// restore restores a backup into dir. If the app must not be started, it compares the restored files with the backup
-// instead, and returns the reason.
+// restore restores a backup into dir. Some apps cannot be started for a test. For those it also verifies the files against
+// the backup, and returns why the app cannot be started.
 func (p *Prover) restore(ctx context.Context, repo restic.Repository, backup, dir string, o topology.ProofOrder) (filesOnly string, err error) {
 	if filesOnly = p.whyAppCannotBeTested(o); filesOnly == "" {
 		if err := repo.Rehearse(ctx, backup, dir, false); err != nil {
 			return "", err
 		}
-		if filesOnly = p.whyAppCannotBeTested(o); filesOnly == "" { // a socket may have appeared during the restore
+		// Check again, because the restore takes time. A host socket that has appeared meanwhile could let the app reach
+		// outside its sandbox.
+		if filesOnly = p.whyAppCannotBeTested(o); filesOnly == "" {
 			return "", nil
 		}
 	}
@@ -113,8 +115,9 @@ func (p *Prover) findBackup(ctx context.Context, s topology.HostAssignments, o t
 	return repo, backup, nil
 }
 
-// guardDiskSpace returns a context that is cancelled if the disk of dir lacks space for need bytes, if its free space later
-// falls below the reserve, or after proofTimeout. stop ends the watch and returns the cause of such a cancellation, if any.
+// guardDiskSpace keeps a restore test from filling the disk that holds dir. The returned context is cancelled at once if the
+// backup does not fit, or later if free space drops below spaceReserve. It also expires after proofTimeout. The stop
+// function ends the monitoring and returns why the context was cancelled, if it was.
 func guardDiskSpace(parent context.Context, host, dir string, need int64) (_ context.Context, stop func() error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	full := fmt.Errorf("host %s has too little free space for a scratch copy: %s", host, topology.DataSize(durable.Free(dir)))

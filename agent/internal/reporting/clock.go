@@ -7,15 +7,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// checkClock sets a warning on this host if its clock differs from meshMS, the mesh's time in Unix milliseconds. A leader of
-// the first release sends 0, which causes no warning.
+// checkClock shows a warning on this host if its clock is too far from the mesh's time, given in Unix milliseconds. Zero
+// causes no warning: it means that the leader's release is too old to send the time.
 func (r *Reporter) checkClock(meshMS int64) {
 	behind := time.Duration(0)
 	if meshMS != 0 {
 		behind = time.Until(time.UnixMilli(meshMS))
 	}
 	if (behind - r.clockLag).Abs() <= r.cfg.ClockTolerance/2 {
-		return // the current note, if any, still holds
+		return // the skew has barely changed, so the warning needs no update
 	}
 	r.clockLag = behind
 	r.cfg.Notes.Set(health.HostClock, "clock", clockSkewWarning(behind, r.cfg.ClockTolerance))

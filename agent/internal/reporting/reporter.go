@@ -45,7 +45,7 @@ type Config struct {
 	ReportNow <-chan struct{} // triggers a report
 	Logger    *slog.Logger
 
-	// ClockTolerance is how far this host's clock may differ from the mesh's without a host note.
+	// ClockTolerance is how far this host's clock may differ from the mesh's before a warning is shown.
 	ClockTolerance time.Duration
 	// Survey returns the current state of the host, and a function to call once a leader has received that state.
 	Survey func() (rep api.Report, delivered func())
@@ -64,7 +64,7 @@ type Reporter struct {
 	seq                uint64
 	lastAccepted       acceptedReport
 	term               uint64        // the Raft term of the leader that gossip named last
-	leaderLacksFreezes bool          // the leader lacks freeze records that this host has
+	leaderLacksFreezes bool          // this host knows of a "ganglion freeze" or "thaw" that the leader has missed
 	clockLag           time.Duration // how far this host's clock was behind the mesh's when the warning was last updated
 }
 
@@ -107,8 +107,8 @@ func untilHeartbeat(every time.Duration) time.Duration {
 	return sleep.Tick(every)
 }
 
-// awaitNextReport waits until the next report is due. A nil changed means that the last report has failed, and then only
-// a new leader ends the wait early.
+// awaitNextReport waits until the next report is due, but at most maxWait. A change on this host shortens the wait. After a
+// failed report, pass a nil channel: then only a new leader shortens it.
 func (r *Reporter) awaitNextReport(ctx context.Context, longest time.Duration, changed <-chan struct{}) {
 	due := time.Now().Add(longest)
 	timer := time.NewTimer(longest)
@@ -162,8 +162,8 @@ func (r *Reporter) noticeNewLeader() bool {
 	return true
 }
 
-// send delivers one report to the leader, and returns when the next one is due. An undelivered
-// report is dropped: the next one replaces it.
+// send delivers one report to the leader, and returns the reporting interval that the leader asks for. A failed report is
+// not resent, because the next one supersedes it.
 func (r *Reporter) send(ctx context.Context, timeout time.Duration) (every time.Duration, ok bool) {
 	r.seq++
 	rep, delivered := r.cfg.Survey()
@@ -219,7 +219,7 @@ func (r *Reporter) post(ctx context.Context, rep acceptedReport) (ack api.Report
 		changes := rep.ChangesSince(base.Report, rep.createdAt.Sub(base.createdAt))
 		err = client.Post(ctx, "/v1/report/changes", nil, changes, &ack)
 		if err == nil {
-			rep.Report = base.With(changes) // keep the report as the leader rebuilds it, including its estimated ages
+			rep.Report = base.With(changes) // apply the diff as the leader does, so that both have the same base for the next
 			r.lastAccepted = rep
 		}
 		if code := api.CodeOf(err); err == nil || code != api.CodeRejected && code != api.CodeNotFound {
@@ -234,7 +234,8 @@ func (r *Reporter) post(ctx context.Context, rep acceptedReport) (ack api.Report
 	return ack, err
 }
 
-// mergeFreezeRecords merges the leader's freeze records, and notes whether the leader lacks any of this host's.
+// mergeFreezeRecords learns from the leader's reply which "ganglion freeze" and "ganglion thaw" commands have been issued.
+// If this host knows of one that the leader has missed, the next report will include it.
 func (r *Reporter) mergeFreezeRecords(ack api.ReportAck) {
 	if ack.Freeze == "" {
 		return

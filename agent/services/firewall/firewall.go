@@ -1,6 +1,6 @@
-// Package firewall opens the firewalls of other programs for copies that have a network of their
-// own: iptables, with Docker and ufw, and firewalld. An accept in the table "ganglion" would not
-// help, because each table may drop a packet. docs/firewalls.md lists the rules.
+// Package firewall lets the traffic of the copies' network through the host's existing firewalls. It supports firewalld and
+// iptables, including the rules of Docker and ufw. Accepting a packet in ganglion's own nftables table is not enough,
+// because any other table can still drop it. docs/firewalls.md lists the rules.
 package firewall
 
 import (
@@ -19,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// recordFile exists while a firewall may hold rules of this data directory's agent. Only that agent removes them, so a test
-// mesh on the same machine cannot remove them.
+// recordFile is created in the agent's data directory before the agent adds firewall rules. Cleanup runs only if the file
+// exists. This keeps a test agent on the same machine from deleting the real agent's rules.
 const recordFile = "firewall.json"
 
 // syncTimeout bounds one pass over the firewalls, in case iptables or firewalld hangs.
@@ -51,8 +51,8 @@ type Result struct {
 	Advice  []Advice
 }
 
-// Open adds the firewall rules that need requires, and changes nothing if they are in place. With h.Forbidden it removes the
-// agent's rules instead, and returns advice. It may take seconds.
+// Open adds any missing firewall rules for the given traffic. If the agent is forbidden to add rules, Open removes its
+// earlier ones and returns commands for the user to run. It may take seconds.
 func (h Host) Open(ctx context.Context, need Need) (Result, error) {
 	r := &syncPass{Host: h, need: &need}
 	if !h.Forbidden {
@@ -135,7 +135,8 @@ func (r *syncPass) run(ctx context.Context) error {
 	return nil
 }
 
-// syncIPTables updates the rules of one iptables variant, and reports whether its program could read the table.
+// syncIPTables updates the agent's rules in one iptables variant, nft or legacy. It reports whether iptables-save could read
+// the table.
 func (r *syncPass) syncIPTables(ctx context.Context, variant string) (bool, error) {
 	t, err := readIPTables(ctx, variant)
 	if errors.Is(err, exec.ErrNotFound) || err != nil && errorTextContains(err, "incompatible") { // "incompatible" means that nft wrote the table and iptables cannot read it
@@ -160,8 +161,8 @@ func (r *syncPass) syncIPTables(ctx context.Context, variant string) (bool, erro
 	return true, t.applyLines(ctx, lines)
 }
 
-// syncFirewalld updates firewalld's entries. It contacts the daemon only if the daemon's nftables table is in this network
-// namespace, or if entries of the agent have to be removed. A firewalld with the iptables backend is opened by syncIPTables
+// syncFirewalld updates the agent's entries in firewalld. It contacts the daemon only if firewalld has an nftables table in
+// this network namespace, or if entries must be removed. If firewalld uses its iptables backend, syncIPTables adds the rules
 // instead.
 func (r *syncPass) syncFirewalld(ctx context.Context, hasTable bool) error {
 	if !hasTable && (r.allowed != nil || len(r.added.Firewalld) == 0) {

@@ -141,7 +141,7 @@ func (r *syncPass) removeFromStoppedFirewalld(ctx context.Context) error {
 	})
 }
 
-// removeEntries removes the agent's entries that are not in keep, the newest first.
+// removeEntries removes the firewalld entries that the agent added and no longer needs, newest first.
 func (r *syncPass) removeEntries(keep []zoneEntry, remove func(zoneEntry) error) error {
 	for i, e := range slices.Backward(slices.Clone(r.added.Firewalld)) {
 		if slices.Contains(keep, e) {

@@ -50,7 +50,7 @@ func (n Need) sourcePrefixFor(peer netip.Addr) netip.Prefix {
 	return netip.PrefixFrom(peer, peer.BitLen())
 }
 
-// sources returns the distinct source prefixes from which the link's port must be open.
+// sources returns the distinct source prefixes that must be allowed to reach the overlay tunnel's UDP port.
 func (n Need) sources() (out []netip.Prefix) {
 	for _, peer := range n.Peers {
 		out = append(out, n.sourcePrefixFor(peer))

@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// This file finds the nftables chains that block copies and that the agent cannot open. They come from a user's rules file,
-// whose next load would undo any change.
+// This file detects user-written nftables chains that block the copies' traffic. The agent only suggests rules for them,
+// because reloading the user's rules file would undo any edit.
 
 // shellSafeName matches a name that can stand in a shell command without quotes.
 var shellSafeName = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)

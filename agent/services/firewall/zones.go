@@ -101,8 +101,9 @@ func withPermanentEntries(runtime []zoneEntry) (out []zoneEntry) {
 	return out
 }
 
-// advice returns the commands that open firewalld, unless the user has already put the copies' interfaces into a zone. The
-// link's port gets an Advice of its own, so that each Advice fits into a host note.
+// advice returns the firewall-cmd commands that a user can run to allow the copies' traffic. It returns none if the user has
+// already put the copies' interfaces into a zone. The command for the tunnel's UDP port is returned separately, because host
+// warnings are limited in length.
 func (z zoneAssignments) advice(need Need, added []zoneEntry, uplink func(netip.Addr) string) (out []Advice) {
 	const add, reload = "firewall-cmd --permanent ", "firewall-cmd --reload"
 	forLinks := z.entries(Need{Range: need.Range}, added, nil)

@@ -86,7 +86,8 @@ func (r *relay) setBackends(route Route) {
 	}
 }
 
-// abortIfBackendRemoved aborts a connection whose backend is no longer part of an exclusive route. The caller holds r.mu.
+// abortIfBackendRemoved resets a connection if its backend was removed and the route does not let such connections drain.
+// The caller holds r.mu.
 func (r *relay) abortIfBackendRemoved(conn *net.TCPConn) {
 	if r.exclusive && !slices.Contains(r.backends, conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
 		r.conns[conn]()

@@ -39,8 +39,8 @@ type answer struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Addr returns the loopback address at which the forwarder of data directory dir serves a reference to an app's port. The
-// address never changes, and differs between the agents of one machine.
+// Addr returns the loopback address at which the forwarder proxies one port of an app. The address is a hash of that port
+// and the agent's data directory. So it is stable, and differs between agents on one machine.
 func Addr(dir string, ref intent.Reference) netip.AddrPort {
 	sum := sha256.Sum256([]byte(dir + "\x00" + ref.String()))
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 2 + sum[0]%250, sum[1], 1 + sum[2]%254}), listenPort)

@@ -31,7 +31,7 @@ const lockName = "@ganglion-services"
 type Balancer struct {
 	lock         io.Closer
 	events       *netlink.Conn // receives other programs' changes of the ruleset
-	needsReplace atomic.Bool   // the kernel's table may differ from the written view
+	needsReplace atomic.Bool   // the next Apply must rewrite the whole nftables table
 
 	fallback netip.Addr // name server for the copies' DNS queries while no agent answers
 
@@ -39,7 +39,7 @@ type Balancer struct {
 	written names.View     // the view that was last written; zero if unknown
 	self    netip.Addr
 
-	uplinks  []string      // interfaces from which only packets for this host or a copy are accepted
+	uplinks  []string      // host interfaces on which forwarding is limited to the copies' traffic
 	network  networkLayout // layout of the copies' network as last written to the kernel
 	elements setContents   // contents of the nftables sets as last written to the kernel
 }
@@ -85,7 +85,8 @@ func (b *Balancer) dial() (err error) {
 	return err
 }
 
-// Close releases the table and leaves it in the kernel.
+// Close closes the netlink sockets and releases the lock, so that another agent can take over. The nftables rules stay in
+// effect.
 func (b *Balancer) Close() {
 	if b.conn != nil {
 		_ = b.conn.CloseLasting()
@@ -135,8 +136,9 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 	return replaced, nil
 }
 
-// Confine makes the next Apply drop packets that arrive on these interfaces and are for neither this host nor a copy. Call
-// it before IP forwarding is turned on for them.
+// Confine keeps the host from acting as a general router on the given interfaces. Incoming packets are dropped unless they
+// are addressed to this host or to a copy. This takes effect with the next Apply, and must come before IP forwarding is
+// enabled.
 func (b *Balancer) Confine(uplinks []string) { b.uplinks = uplinks }
 
 // Fix restores the routes and routing rules if another program has removed them.

@@ -18,11 +18,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// The copies' DNS queries go to the agent while the nftables set "dns-alive" has an element, and otherwise to the host's
-// name server. The agent's DNS server renews that element by sending datagrams to itself, because a transaction for each
-// renewal would wake every program that watches the ruleset.
+// DNS failover for copies. The agent's DNS server sends heartbeat datagrams to itself. An nftables rule matches each one and
+// refreshes an expiring entry in the set "dns-alive". Queries go to the agent while that entry exists, and otherwise to the
+// host's name server. Refreshing the entry through netlink would wake every program that watches the ruleset.
 const (
-	DNSAlive = ""  // payload of the heartbeat datagram that keeps DNS queries going to the agent
+	DNSAlive = ""  // payload of a heartbeat; the nftables rule recognizes it by its length of zero
 	DNSGone  = "x" // payload of the datagram that signals that the agent's DNS server stops
 
 	// DNSLapse is how long after the last DNSAlive datagram the kernel still sends queries to the agent.
@@ -41,15 +41,17 @@ func (b *Balancer) SetFallback(server netip.Addr) {
 	}
 }
 
-// addDNS adds the chains that redirect the copies' DNS queries to the agent or to fallback. It does nothing if the host has
-// no block of copy addresses.
+// addDNS adds the chains that redirect the copies' DNS queries to the agent, or to the fallback server while the agent is
+// down. It does nothing if the host has no subnet for its copies.
 func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 	if !self.Block.IsValid() {
 		return
 	}
 	alive := &nftables.Set{Table: r.table, Name: "dns-alive", KeyType: nftables.TypeEtherType, Dynamic: true, HasTimeout: true, Timeout: DNSLapse}
 	r.err = cmp.Or(r.err, r.conn.AddSet(alive, nil))
-	element := exprList(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: reg}) // this key is always IPv4; nft could not print a rule with a constant key
+	// The set needs just one key, but the nft tool cannot list a rule whose key is a literal. So use the packet's EtherType,
+	// which never varies here.
+	element := exprList(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: reg})
 	gateway := self.Gateway().AsSlice()
 	field := func(offset uint32, value int) []expr.Any { // matches a 16-bit field of the UDP header
 		return append(exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2}), equals(bigEndianUint16(value))...)
@@ -77,8 +79,8 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 	}
 	r.addBaseChain("dns-prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, priorityDNS, rules...)
 
-	// A NAT chain sees only the first packet of a flow. Dropping each heartbeat datagram keeps it out of conntrack, so the
-	// chain also sees the next heartbeat.
+	// Match the datagrams that the agent's DNS server sends to show that it is alive or stopping, and update the set. Then
+	// drop them, so that they create no conntrack entry. Otherwise this NAT chain would see only the first one.
 	signal := func(payload string, operation uint32) []expr.Any {
 		return slices.Concat(r.loadDaddr(), equals(gateway), matchProtocol(unix.IPPROTO_UDP),
 			field(sourcePort, netns.DNSPort), field(destinationPort, netns.DNSPort), field(udpLength, udpHeader+len(payload)), element,

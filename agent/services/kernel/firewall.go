@@ -33,7 +33,7 @@ func allowCommand(chains []*nftables.Chain, from netip.Prefix) string {
 		return fmt.Sprintf("ufw allow from %s", from)
 	}
 
-	// Otherwise advise on an input chain of nftables, preferably one whose policy is to drop.
+	// Without firewalld or ufw, suggest a rule for an nftables input chain. Prefer a chain that drops by default.
 	family := familyOf(from.Addr()).table
 	inputs := slices.DeleteFunc(chains, func(c *nftables.Chain) bool {
 		return c.Type != nftables.ChainTypeFilter || c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookInput ||

@@ -13,11 +13,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// EndFlows deletes the conntrack entries that lead from a service address or a published port to anything but its current
-// backends, so that the next packet is balanced again. That moves UDP flows and unanswered TCP connects. An established TCP
-// connection is ended only if its copy's host is in dead, or if its copy is no longer selected.
+// EndFlows deletes the conntrack entries that send service traffic to former backends, so that the next packet is
+// load-balanced again. This redirects UDP flows and pending TCP connection attempts. Established TCP connections are cut
+// only if the backend is on one of the dead hosts, or has lost a required role such as primary.
 //
-// EndFlows returns the addresses of the hosts whose stale established connections it has left open.
+// Other established connections to former backends stay open. EndFlows returns the addresses of those backends' hosts.
 func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error) {
 	s := &staleFlowFilter{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), deadHosts: dead, ranges: rangesOf(view)}
 	for _, service := range view.Services {
@@ -69,7 +69,8 @@ type selectedPort struct {
 	names.Port
 }
 
-// selectedPortAt returns the port with a select check that is reached at address to, if there is one.
+// selectedPortAt looks up the service port for a destination address. It finds only ports that are reserved for copies with
+// a certain role, such as a database's primary.
 func (s *staleFlowFilter) selectedPortAt(to netip.AddrPort, proto byte) (names.Port, bool) {
 	for _, p := range s.selected {
 		published := to == p.Publish || to.Port() == p.Publish.Port() && p.Publish.Addr().IsUnspecified() && slices.Contains(s.localAddrs, to.Addr())
@@ -105,8 +106,7 @@ func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return false
 }
 
-// isStale reports whether a flow's destination is a service address or published port that the nftables table would no
-// longer translate to backend.
+// isStale reports whether a flow to a service address or published port leads to something other than a current backend.
 func (s *staleFlowFilter) isStale(to, backend netip.AddrPort, proto byte) bool {
 	has := func(backends []names.Backend, at netip.AddrPort) bool {
 		return slices.ContainsFunc(backends, func(b names.Backend) bool { return b.Addr == at })
@@ -132,7 +132,9 @@ func (s *staleFlowFilter) isStale(to, backend netip.AddrPort, proto byte) bool {
 		}
 	}
 
-	if to == backend { // no NAT: a flow that began before its port was published would never reach a copy
+	// This flow was never translated. If it began before the port was published, it cannot reach a copy until its conntrack
+	// entry is deleted.
+	if to == backend {
 		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.localAddrs, to.Addr())
 	}
 	return s.view.Network.Range.Contains(backend.Addr()) && !has(backends, backend)

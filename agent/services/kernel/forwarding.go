@@ -16,18 +16,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// Forwarding turns on IP forwarding for individual interfaces, which copies need to reach other networks. It leaves the
-// global ip_forward alone, because dockerd closes the host's FORWARD chain only if it finds that setting off.
+// Forwarding enables IP forwarding, so that copies can reach other networks. It does so per interface, and never sets the
+// global ip_forward. If dockerd found that set, it would skip its protective DROP policy for the FORWARD chain.
 type Forwarding struct {
-	// File is the path of a file that lists the host interfaces on which the agent has turned forwarding on. A later agent
-	// reads it, and also limits their forwarding to the copies' traffic.
+	// File is the path of a file that lists the interfaces on which the agent has enabled forwarding. After a restart, the
+	// agent needs this list to keep restricting them to the copies' traffic.
 	File string
 }
 
 // ForwardingPlan names the network interfaces on which IP forwarding is to be turned on.
 type ForwardingPlan struct {
-	// Uplinks are the host interfaces that may forward only the copies' traffic, including those whose forwarding was turned
-	// on earlier. The list is empty if ip_forward is set, because the host is then a router.
+	// Uplinks lists all host interfaces on which the agent has enabled or will enable forwarding. They must forward only the
+	// copies' traffic. The list is empty if ip_forward is set, because the host is then meant to be a router.
 	Uplinks  []string
 	toEnable []string
 }
@@ -53,14 +53,16 @@ func (f Forwarding) Plan() (ForwardingPlan, error) {
 	}
 
 	if text := strings.Join(uplinks, "\n"); text != string(before) {
-		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.Refusal(err) == "" { // a full disk must not cut copies off
+		// Ignore a full disk. Failing here would leave forwarding off, and the copies without a network.
+		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.Refusal(err) == "" {
 			return ForwardingPlan{Uplinks: uplinks}, fmt.Errorf("record the links that forward for copies: %w", err)
 		}
 	}
 	return ForwardingPlan{uplinks, off}, nil
 }
 
-// TurnOn enables IP forwarding on the planned interfaces. Call it after the table restricts the uplinks (Balancer.Confine).
+// TurnOn enables IP forwarding on the planned interfaces. Call it only once nftables limits what they forward (see
+// Balancer.Confine).
 func (p ForwardingPlan) TurnOn() error { return setForwarding(p.toEnable, "1") }
 
 // Restore turns IP forwarding off again on the interfaces listed in f.File, unless the host has ip_forward set, and deletes

@@ -39,7 +39,7 @@ type networkLayout struct {
 	port            int  // UDP port of the link between hosts
 	unauthenticated bool // the link does not authenticate its packets
 	uplinks         []string
-	usesFinalMark   bool           // chains may mark connections whose refusal must reach the client (markNoRetry)
+	usesFinalMark   bool           // some connections must fail at once instead of retrying another backend
 	sources         []netip.Prefix // source prefixes for which the host has its own routing rules
 }
 
@@ -110,8 +110,8 @@ func (r *ruleset) addSpoofGuard() {
 		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copyRange), drop()))
 }
 
-// addLinkGuard adds a chain that lets only hosts of the mesh send to the link's UDP port, if the link (VXLAN) does not
-// authenticate its packets.
+// addLinkGuard protects the VXLAN tunnel between hosts, which has no authentication. It drops packets for the tunnel's UDP
+// port unless they come from a host of the mesh. With WireGuard it does nothing.
 func (r *ruleset) addLinkGuard() {
 	if r.network.unauthenticated {
 		stranger := []expr.Any{loadAddr(firstWord, saddrOffset), &expr.Lookup{SourceRegister: firstWord, SetName: setHosts, Invert: true}}
@@ -207,8 +207,8 @@ func (r *ruleset) sourceNATRules() [][]expr.Any {
 	}
 }
 
-// markNoRetry returns expressions that mark a connection so that a TCP reset that refuses it reaches the client. Without the
-// mark, the dropRefusalRule rule drops the reset, and the client keeps retrying.
+// markNoRetry returns expressions that mark a connection to fail at once if it is refused. Normally the backend's TCP reset
+// is dropped, so that the client resends its SYN and may reach another backend (see dropRefusalRule).
 func markNoRetry() []expr.Any {
 	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setPassMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
 }
@@ -251,7 +251,8 @@ func inPrefix(op expr.CmpOp, prefix netip.Prefix) []expr.Any {
 	}
 }
 
-// matchLocalAddr matches packets whose source or destination address, as fib selects, belongs to this host.
+// matchLocalAddr matches packets with an address that belongs to this host. The argument's flags choose between the source
+// and the destination address.
 func matchLocalAddr(fib *expr.Fib) []expr.Any {
 	fib.Register, fib.ResultADDRTYPE = reg, true
 	return append(exprList(fib), equals(nativeUint32(unix.RTN_LOCAL))...)
@@ -295,7 +296,8 @@ func matchSetMember(set string) []expr.Any {
 	return exprList(&expr.Lookup{SourceRegister: firstWord, SetName: set})
 }
 
-// applyVerdictMap looks up the key in the registers from firstWord on in the named verdict map, and applies that verdict.
+// applyVerdictMap returns an expression that looks up a key in the named verdict map and applies the result. The key must
+// already be loaded, starting at register firstWord.
 func applyVerdictMap(set string) []expr.Any {
 	return exprList(&expr.Lookup{SourceRegister: firstWord, IsDestRegSet: true, SetName: set})
 }

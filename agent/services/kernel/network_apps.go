@@ -15,21 +15,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Names of the nftables sets and maps for copies with a network of their own. In addition, each app network has a set of its
-// addresses (networkSetName), and each app with such copies has a chain (isolationChainName).
+// Names of the nftables sets and maps for the copies' network. Rules identify the app that sent a packet by its Linux
+// interface group, a number shared by all veth devices of that app.
 const (
-	setSenders   = "senders"   // maps the device group of an app's interfaces to the app's isolation chain
-	setInternal  = "internal"  // the device groups of the apps that have only internal networks
-	setRefers    = "refers"    // pairs of an app's device group and a service address that the app refers to
+	setSenders   = "senders"   // maps a sending app to the chain that limits where it may connect
+	setInternal  = "internal"  // the apps that may not connect to the outside world
+	setRefers    = "refers"    // allowed pairs of a sending app and a service address that its spec uses
 	setPublished = "published" // maps the protocol and number of a published port to its app's chain
 	setBound     = "bound"     // like setPublished, for ports that are published on one address only
 	setSame      = "same"      // pairs (a, a) for each address of the block, to match hairpin traffic
 	setHosts     = "hosts"     // the addresses of all hosts on the overlay link
 )
 
-// networkSetName returns the name of the nftables set that holds the addresses of an app network. Only the default network of
-// a project with a plain name gets a readable name. Other names are hashed, because a project may have any name, and nft
-// must be able to parse the result.
+// networkSetName returns the name of the nftables set that holds the addresses in an app network. The default network of
+// project "shop" gives "set-shop". Other networks, and projects with unusual names, get a hash so that the name is always
+// valid nft syntax.
 func networkSetName(id names.NetworkID) string {
 	if id.Name == intent.DefaultNetwork && intent.CheckName(id.Set) == nil {
 		return "set-" + id.Set
@@ -87,7 +87,8 @@ func setContentsOf(view names.View) setContents {
 		}
 	}
 
-	// Senders are the apps whose copies have a network of their own. Only their networks need a set.
+	// Only apps with their own network namespace are isolated. Create an nftables address set for each network that they
+	// belong to.
 	for _, s := range view.Services {
 		if s.Sender == 0 {
 			continue
@@ -171,8 +172,8 @@ func (r *ruleset) changeNetwork(before, next names.View, had, want setContents) 
 	r.changeElements(want, had, r.conn.SetAddElements)
 }
 
-// updateIsolationChains rewrites the isolationChainName of each app whose networks have changed. The chain and the sets of unchanged networks
-// are kept, so no connection to those networks is refused meanwhile.
+// updateIsolationChains updates the per-app chains that limit where an app may connect. It rewrites a chain only if the app
+// has joined or left a network. Connections to the app's other networks keep working during the update.
 func (r *ruleset) updateIsolationChains(before, next names.View) {
 	for _, old := range before.Services {
 		if s, _ := next.Service(old.App); old.Sender != 0 && s.Sender == 0 {
@@ -217,7 +218,9 @@ func (r *ruleset) changeElements(these, others setContents, change func(*nftable
 func (r *ruleset) writePublishChain(view names.View, s names.Service) {
 	chain := r.conn.AddChain(&nftables.Chain{Name: publishedChainName(s), Table: r.table})
 	r.conn.FlushChain(chain)
-	r.addRules(chain, markPacket()) // the first packet from 127.0.0.1 is routed again right after this chain
+	// A packet from 127.0.0.1 is rerouted right after this chain. Mark it now, because the routing rules let it reach a copy
+	// only with the mark.
+	r.addRules(chain, markPacket())
 	for _, p := range publishedPorts(s) {
 		for _, proto := range protocolsOf(p) {
 			r.addBalancingRules(chain, slices.Concat(r.matchPublishedAddr(p.Publish), matchDestPort(proto, p.Publish.Port())), view.Published(p))

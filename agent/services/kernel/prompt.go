@@ -15,12 +15,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// Prompt makes the client of each open TCP connection to a service address send an ACK. Call it after the nftables table was
-// missing: during that time this host has reset the copy's end of each connection on which a packet arrived, and the client
-// has not noticed. The client's ACK is then answered with a reset. An intact connection is not affected.
+// Prompt makes clients notice broken TCP connections to service addresses. Call it after restoring a missing nftables table,
+// because the server side of a connection may have been reset meanwhile. Each client is made to send an ACK. On a broken
+// connection that draws a reset, and on an intact one it is harmless.
 //
-// The prompt is a SYN with the service address as its source. TCP never accepts a SYN on an open connection, and answers it
-// with an ACK (RFC 5961).
+// To trigger the ACK, the client is sent a SYN that appears to come from the service address. TCP answers a SYN on an open
+// connection with a "challenge ACK" (RFC 5961).
 func Prompt(prefix netip.Prefix) error {
 	family := addressFamily(prefix.Addr())
 	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.InetFamily(family))

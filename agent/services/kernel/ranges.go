@@ -35,7 +35,9 @@ func rangesOf(view names.View) (list []portRange) {
 			r := portRange{at: p.Publish, count: p.Count, protocols: string(protocolsOf(p)), busy: p.Busy}
 			if backends := view.Published(p); len(backends) > 0 {
 				r.to = backends[0].Addr
-				r.count = min(r.count, math.MaxUint16+1-int(r.to.Port())) // stay within port 65535: a copy of an older version may use another static port
+				// Cut the range off at port 65535. During a rollout, the backend may still use a higher first port than the
+				// current spec.
+				r.count = min(r.count, math.MaxUint16+1-int(r.to.Port()))
 			}
 			list = append(list, r)
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
-// A host with several uplinks chooses one by routing rules such as "from ADDR lookup 7". A reply from a published port
-// misses those rules, because NAT gives it the source ADDR only after routing. So the table marks the connection's packets
-// with the number of that source, and replyRules duplicates each such rule to match on the mark.
+// Replies from published ports must leave through the right uplink. A multi-homed host picks the uplink with rules such as
+// "from ADDR lookup 7". A copy's reply misses them, because NAT sets its source to ADDR only after routing. So each ADDR
+// gets an index, which nftables stores in these bits of the packet mark. replyRules then routes by that mark.
 const (
 	sourceMarks = 0xf0
 	sourceShift = 4
@@ -33,8 +33,8 @@ func ruleSourcePrefix(r netlink.Rule) netip.Prefix {
 	return rtnl.Prefix(r.Src).Masked()
 }
 
-// listPolicyRoutedSources returns the source prefixes for which the host has routing rules of its own, the narrowest first. It leaves
-// out those that overlap the range of copies, because their rules already match the replies.
+// listPolicyRoutedSources returns the prefixes in the host's "ip rule from PREFIX" rules, narrowest first. It omits prefixes
+// that overlap the copies' IP range, because packets from copies match those rules without help.
 func listPolicyRoutedSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
 	if !copies.IsValid() {
 		return nil, nil
@@ -49,8 +49,9 @@ func listPolicyRoutedSources(copies netip.Prefix) (sources []netip.Prefix, err e
 	return sources, err
 }
 
-// replyRules returns duplicates of the host's source-based routing rules that match on a packet mark instead. A host rule
-// that comes before isolationRoutingRules would also send packets for copies to its uplink, so replyRules adds a rule that skips it.
+// replyRules returns the routing rules that make the copies' replies follow the host's source-based routing. Each "from
+// ADDR" rule is cloned, with a packet mark in place of ADDR. A host rule with a high priority could also divert packets
+// addressed to copies, so a goto rule is added to bypass it.
 func replyRules(present []netlink.Rule, network networkLayout) (rules []netlink.Rule) {
 	for _, r := range present {
 		from := ruleSourcePrefix(r)
@@ -59,7 +60,8 @@ func replyRules(present []netlink.Rule, network networkLayout) (rules []netlink.
 		}
 		if r.Priority > 0 && r.Priority < firstGuardPriority {
 			skip := ruleTo(network.copyRange, r.Priority-1)
-			skip.Goto = firstGuardPriority // no source here, or "ip rule del from" would delete this rule instead of the user's
+			// Leave the rule's Src unset. Otherwise "ip rule del from ADDR" would delete this rule instead of the user's.
+			skip.Goto = firstGuardPriority
 			rules = append(rules, skip)
 		}
 
@@ -73,8 +75,9 @@ func replyRules(present []netlink.Rule, network networkLayout) (rules []netlink.
 	return rules
 }
 
-// markSources adds the chain that marks connections from outside to published ports with the number of their local address,
-// and returns the rules that jump to it. It marks both directions, because a strict rp_filter needs that.
+// markSources adds a chain that records in the packet mark which host address an external client connected to. Replies are
+// routed by that mark. Both directions are marked, because strict rp_filter requires it. It returns the rules that jump to
+// the chain.
 func (r *ruleset) markSources() [][]expr.Any {
 	if len(r.network.sources) == 0 {
 		return nil

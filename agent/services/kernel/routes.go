@@ -21,9 +21,10 @@ const (
 	metricFallback   = 1000
 )
 
-// replaceRoutes routes the service range to lo, so that a connection gets a source address and reaches the nftables table.
-// It adds two routes: the one with source self vanishes with that address, as when a DHCP lease ends, and the fallback
-// stays. A route of type local would make every program that listens on 0.0.0.0 answer at the service addresses.
+// replaceRoutes routes the service range to lo, so that connections get a source address and reach nftables. The preferred
+// route uses the host's address as the source. The kernel deletes it if that address goes away, so a second route without a
+// source is added as a backup. Neither has type local, which would make every listener on 0.0.0.0 answer at the service
+// addresses.
 func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) error {
 	route := netlink.Route{LinkIndex: loopbackIndex, Dst: rtnl.IPNet(prefix), Protocol: routeProtocol, Priority: metricFallback}
 	if err := netlink.RouteReplace(&route); err != nil {
@@ -45,7 +46,7 @@ func isRouted(prefix netip.Prefix, self netip.Addr) bool {
 	return err == nil && len(found) == 1 && found[0].LinkIndex == loopbackIndex && rtnl.Addr(found[0].Src) == self
 }
 
-// removeRoutes removes the routes that this package has added, except those whose destination is keep.
+// removeRoutes removes the routes that this package has added, except those to the given prefix.
 func removeRoutes(keep netip.Prefix) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopbackIndex}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
 	errs := []error{rtnl.Uninterrupted(err)}
@@ -57,8 +58,8 @@ func removeRoutes(keep netip.Prefix) error {
 	return errors.Join(errs...)
 }
 
-// CheckFree returns an error if one of the host's networks overlaps the service range, because the table would cut that
-// network off. spare is an address in the range that the agent itself may have assigned.
+// CheckFree returns an error if one of the host's networks overlaps the service range, because that network would become
+// unreachable. The second argument is an address to ignore, which the agent itself may have added to an interface.
 func CheckFree(prefix netip.Prefix, spare netip.Addr) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	if err := rtnl.Uninterrupted(err); err != nil {

@@ -54,8 +54,8 @@ func InUse(prefix netip.Prefix) bool {
 	return slices.ContainsFunc(rules, func(r netlink.Rule) bool { return isOurRule(r) && rtnl.Prefix(r.Dst) == prefix })
 }
 
-// replaceRules adds the missing routing rules for the service range and the range of copies, and then removes this package's
-// other rules. A zero range gets no rules.
+// replaceRules adds the missing policy routing rules for service addresses and for the copies' addresses. It then removes
+// this package's obsolete rules. An unset address range gets no rules.
 func replaceRules(services netip.Prefix, network networkLayout) error {
 	present, err := listRules()
 	if err != nil {

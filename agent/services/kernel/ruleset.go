@@ -134,8 +134,8 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 		}))
 }
 
-// clampMSSRule returns a rule that lowers the maximum segment size in a SYN to that of the route to the copy. The client
-// took the size from the route to the service address, which leads to lo.
+// clampMSSRule returns a rule that clamps a SYN's maximum segment size to fit the route to the backend. Service addresses
+// are routed to lo, so clients would otherwise announce a size based on the huge loopback MTU.
 func (r *ruleset) clampMSSRule() []expr.Any {
 	return slices.Concat(matchTCPFlags(tcpSYN), r.matchServiceConnection(), clampMSS())
 }
@@ -148,8 +148,8 @@ func clampMSS() []expr.Any {
 	}
 }
 
-// untrackPrompts returns a rule that exempts the TCP segments sent by Prompt from conntrack, which would mark them invalid.
-// Many firewalls drop invalid packets even on lo.
+// untrackPrompts returns a rule that exempts the agent's hand-built SYN packets from conntrack (see provokeClientACKs).
+// Conntrack would classify them as invalid, and many firewalls drop invalid packets even on lo.
 func (r *ruleset) untrackPrompts() []expr.Any {
 	size := r.family.addrType.Bytes
 	return slices.Concat(
@@ -159,8 +159,9 @@ func (r *ruleset) untrackPrompts() []expr.Any {
 		exprList(&expr.Notrack{}))
 }
 
-// dropRefusalRule returns a rule that drops the TCP reset with which a copy that has just exited refuses a connection. The
-// reset has already ended the conntrack entry, so the client's retransmitted SYN is balanced again.
+// dropRefusalRule returns a rule that hides "connection refused" from clients, for example when a backend has just exited.
+// It drops the backend's TCP reset after conntrack has removed the connection. The client then resends its SYN, which is
+// load-balanced again.
 func (r *ruleset) dropRefusalRule() []expr.Any {
 	return slices.Concat(
 		matchTCPFlags(tcpRST|tcpACK),
@@ -201,18 +202,21 @@ func (r *ruleset) changeServices(before, next names.View) {
 			r.conn.FlushChain(chain)
 		}
 
-		if s.Unready || s.IsPeer() { // let refusals reach the client: a retry would find no other copy
+		if s.Unready || s.IsPeer() { // fail at once on "connection refused": there is no other ready backend to try
 			r.addRules(chain, markNoRetry())
 		}
 		for _, p := range s.Ports {
 			for _, proto := range protocolsOf(p) {
 				r.addBalancingRules(chain, matchDestPort(proto, uint16(p.Number)), p.Backends)
-				if p.Selected && len(s.Others) > 0 { // without a selected copy, skip NAT so that the connection is refused
+				// This port requires a role, such as primary. If no copy has the role, skip the catch-all NAT below so that
+				// the connection is refused.
+				if p.Selected && len(s.Others) > 0 {
 					r.addRules(chain, slices.Concat(matchDestPort(proto, uint16(p.Number)), accept()))
 				}
 			}
 		}
-		r.addBalancingRules(chain, markNoRetry(), s.Others) // undeclared ports; pass refusals to the client, since nothing has to listen there
+		// Forward undeclared ports too. They may simply be closed, so a refused connection is not retried.
+		r.addBalancingRules(chain, markNoRetry(), s.Others)
 	}
 
 	for part := range slices.Chunk(added, elementsPerMessage) {

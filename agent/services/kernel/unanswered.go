@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The nftables table records in a set the destination of each retransmitted SYN that this host sends or forwards. So real
-// traffic shows which copies do not answer, and an idle host sends no probes.
+// Unreachable copies are detected from real traffic, so an idle host needs no probes. Whenever a SYN is retransmitted, an
+// nftables rule adds its destination to a set, which the agent polls.
 const (
 	// UnansweredFor is how long the destination of a retransmitted SYN stays in the nftables set.
 	UnansweredFor = 3 * time.Second
@@ -37,8 +37,8 @@ func (r *ruleset) unansweredSet() *nftables.Set {
 	}
 }
 
-// recordUnanswered adds the set of unanswered destinations, and returns the rule that fills it. The rule must come after
-// destination NAT.
+// recordUnanswered creates an nftables set for the destinations of retransmitted SYNs, and returns the rule that fills it.
+// The rule must come after destination NAT.
 func (r *ruleset) recordUnanswered() []expr.Any {
 	set := r.unansweredSet()
 	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
@@ -65,8 +65,8 @@ type Unanswered struct {
 	conn *nftables.Conn
 }
 
-// Read returns the destinations of the SYNs that were retransmitted within UnansweredFor. services is the service range,
-// which selects the table's address family. Read returns nothing while that table is missing.
+// Read returns the addresses at which TCP connection attempts recently got no reply. The argument serves only to choose
+// between IPv4 and IPv6. The result is empty while ganglion's nftables table is missing.
 func (u *Unanswered) Read(services netip.Prefix) (list []netip.AddrPort, err error) {
 	if u.conn == nil {
 		if u.conn, err = nftables.New(nftables.AsLasting()); err != nil {

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watch calls changed after each change of the ruleset by another program, until ctx ends. If
-// the change touched the table, the next Apply replaces it.
+// Watch runs the callback whenever another program changes the nftables ruleset, until ctx ends. If ganglion's own table was
+// affected, the next Apply rewrites that table in full.
 //
 // It reads the netlink group itself, because the library's Monitor ends when its buffer overflows.
 func (b *Balancer) Watch(ctx context.Context, changed func()) error {
@@ -33,8 +33,8 @@ func (b *Balancer) Watch(ctx context.Context, changed func()) error {
 	})
 }
 
-// WatchAddrs calls changed whenever the host gains or loses an IP address or a routing rule, loses
-// a route of the service range, or changes the forwarding of a link, until ctx ends.
+// WatchAddrs runs the callback whenever the host's network configuration changes, until ctx ends. It watches IP addresses,
+// routing rules and forwarding settings. It also notices when one of ganglion's routes is deleted.
 func WatchAddrs(ctx context.Context, changed func()) error {
 	const groups = unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE |
 		unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1) | 1<<(unix.RTNLGRP_IPV4_NETCONF-1)
@@ -58,8 +58,8 @@ func concernsServices(m netlink.Message) bool {
 	return m.Header.Type != unix.RTM_NEWROUTE
 }
 
-// receiveNotifications passes the notifications of conn to handle until ctx ends. lost means that the socket
-// has overflowed.
+// receiveNotifications reads netlink notifications and passes them to the callback, until ctx ends. The callback's second
+// argument is true if messages were lost to a buffer overflow.
 func receiveNotifications(ctx context.Context, conn *netlink.Conn, handle func(messages []netlink.Message, lost bool)) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
 	for {
@@ -86,8 +86,8 @@ func tableOf(m netlink.Message) string {
 	return ""
 }
 
-// ignoreChangesBy sets a filter on the events socket that drops notifications about changes made through writer. Writing a
-// large table would otherwise overflow that socket, and the table would count as damaged.
+// ignoreChangesBy keeps the agent from being notified of its own nftables writes, by attaching a filter to the events
+// socket. A large write would otherwise overflow that socket, and every overflow triggers another rewrite of the table.
 func ignoreChangesBy(writer, events *netlink.Conn) error {
 	const pidOffset = 12 // byte offset of nlmsg_pid in a netlink header; BPF loads it as big-endian
 	filter, err := bpf.Assemble([]bpf.Instruction{

@@ -1,6 +1,5 @@
-// Package link gives a host its part of the network of copies: the gateway address, the routes of
-// the range, and the link gln-mesh to the other hosts, by WireGuard or VXLAN. All of it is in the
-// kernel, and outlives the process.
+// Package link connects a host to the overlay network over which copies reach each other. It sets up a gateway address,
+// routes, and a WireGuard or VXLAN tunnel device named gln-mesh. These are all kernel state, and outlive the agent.
 //
 // The package keeps no state. Apply reads the kernel, and changes only what differs.
 package link
@@ -49,8 +48,8 @@ func (c Config) peers() (list []names.Peer) {
 	return list
 }
 
-// Apply makes the kernel match c. The gateway address and the route of the range are in place even
-// if the link fails.
+// Apply sets up this host's gateway address, tunnel device and routes for the overlay network. If the tunnel cannot be set
+// up, the parts that do not depend on it are still applied.
 func Apply(c Config) error {
 	if err := setGateway(c.self().Gateway()); err != nil {
 		return err
@@ -74,7 +73,7 @@ func Apply(c Config) error {
 	return errors.Join(err, setRoutes(routes))
 }
 
-// Remove removes all that Apply has made, also in an earlier process.
+// Remove deletes the tunnel device, routes and gateway address, even if a previous run of the agent created them.
 func Remove() error {
 	dev, err := findLink()
 	if dev != nil {
@@ -172,7 +171,8 @@ func wantedMTU(c Config) int {
 	return max(mtu, topology.MinLinkMTU)
 }
 
-// CheckFree returns an error if the range of copies overlaps a network of this host, or contains the address of any host.
+// CheckFree returns an error if the IP range reserved for copies overlaps a network of this host, or contains any host's
+// address.
 func CheckFree(n *names.Network) error {
 	const remedy = "choose another with ganglion mesh set copy_range=NET"
 	for _, name := range slices.Sorted(maps.Keys(n.Hosts)) {

@@ -26,8 +26,9 @@ const (
 	probeRepeats = 3 // each datagram is repeated, because packets may be lost
 )
 
-// Send sends probe datagrams that begin with nonce to another host, and returns the link's MTU. Some go directly to the
-// link's UDP port; small and MTU-sized ones go through the tunnel. If ladder is set, it also sends sizes in between.
+// Send tests the overlay by sending datagrams to another host, and returns the tunnel's MTU. Each datagram begins with the
+// nonce. Some go directly to the tunnel's UDP port, while small and MTU-sized ones go through the tunnel. If varySizes is
+// set, it also sends sizes in between.
 func Send(from netip.Addr, peer names.Peer, port int, nonce uint32, ladder bool) (mtu int, err error) {
 	dev, err := findLink()
 	if dev == nil {
@@ -105,7 +106,7 @@ func (l *Listener) openSocket(domain, kind, protocol int) error {
 		return err
 	}
 	l.fds = append(l.fds, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) // enough buffer for all sizes of a probe
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) // large enough for a whole burst of test datagrams
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: ipUDPHeaders},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: l.Nonce, Jf: 1},
@@ -115,8 +116,8 @@ func (l *Listener) openSocket(domain, kind, protocol int) error {
 	return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
 }
 
-// Await waits until a datagram of size full has come through the link and one has reached the link's port, or until ctx
-// ends. It returns what has arrived.
+// Await waits for two test datagrams: one of MTU size through the tunnel, and one sent directly to the tunnel's UDP port. It
+// gives up when ctx ends, and returns what has arrived.
 func (l *Listener) Await(ctx context.Context, full int) Arrived {
 	const recheck = 100 * time.Millisecond // how often ctx is checked
 	for l.drainSockets(); ctx.Err() == nil && (!l.arrived.Port || l.arrived.Largest < full); l.drainSockets() {
@@ -140,7 +141,8 @@ func (l *Listener) drainSockets() {
 				// them.
 				l.arrived.Port = l.arrived.Port || binary.BigEndian.Uint16(packet[22:]) != discardPort
 			default:
-				// Use the UDP length, not the IP length: a sender that knows the path MTU fragments the datagram.
+				// The sender may have fragmented the datagram. The IP length then covers only one fragment, so take the size
+				// from the UDP header.
 				l.arrived.Largest = max(l.arrived.Largest, ipHeader+int(binary.BigEndian.Uint16(packet[ipHeader+4:])))
 			}
 		}

@@ -15,7 +15,7 @@ const (
 	// routeProtocol is the protocol number that marks this package's routes. The routes of service addresses use the same
 	// number, and are told apart because they lead to lo.
 	routeProtocol = 71
-	metricRange   = 1000 // metric of the whole range's route; a host block's route with the same prefix must win
+	metricRange   = 1000 // for the overlay's catch-all route; high, so that routes to hosts always win
 	loopbackIndex = 1    // index of lo
 	gatewayLabel  = "lo:gln"
 )
@@ -65,7 +65,7 @@ func setGateway(addr netip.Addr) error {
 	return nil
 }
 
-// setRoutes makes want the only routes of this package.
+// setRoutes installs the given routes, and deletes any others that this package added earlier.
 func setRoutes(want []netlink.Route) error {
 	have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
 	if err := rtnl.Uninterrupted(err); err != nil {

@@ -24,12 +24,13 @@ func newVXLAN(attrs netlink.LinkAttrs, c Config) *netlink.Vxlan {
 	return v
 }
 
-// hardwareAddr derives a host's VXLAN MAC address from its block, so that hosts need not exchange or learn it.
+// hardwareAddr derives a host's VXLAN MAC address from its overlay gateway address, so that hosts need not exchange or learn
+// MAC addresses.
 func hardwareAddr(p names.Peer) net.HardwareAddr {
 	return append(net.HardwareAddr{2, 0}, p.Gateway().AsSlice()...)
 }
 
-// isReusable reports whether the existing device have can be reconfigured into want, without being recreated.
+// isReusable reports whether the existing device can take on the desired configuration without being recreated.
 func isReusable(have, want netlink.Link) bool {
 	h, ok := have.(*netlink.Vxlan)
 	if w, wanted := want.(*netlink.Vxlan); ok && wanted {
@@ -51,7 +52,7 @@ func setVXLANPeers(dev netlink.Link, peers []names.Peer) error {
 	return errors.Join(setNeighbours(dev, unix.AF_BRIDGE, remotes), setNeighbours(dev, unix.AF_INET, neighbours))
 }
 
-// setNeighbours makes want the device's only permanent neighbour entries of an address family.
+// setNeighbours replaces the device's permanent neighbour entries of one address family with the given ones.
 func setNeighbours(dev netlink.Link, family int, want []netlink.Neigh) error {
 	have, err := netlink.NeighList(dev.Attrs().Index, family)
 	if err := rtnl.Uninterrupted(err); err != nil {

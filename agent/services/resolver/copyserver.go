@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// ttlShortName is the TTL, in seconds, of short names such as "db". It is long, so that nginx keeps such a name while no
-	// agent runs.
+	// ttlShortName is the TTL, in seconds, of short names such as "db". It is long, so that clients with a DNS cache can
+	// still resolve them while the agent is down.
 	ttlShortName = 600
 
 	// Limits on pending queries, per copy and in total. The same limits apply to TCP connections.
@@ -33,10 +33,10 @@ const (
 type CopyConfig struct {
 	Addr  netip.AddrPort // address to listen on; the host need not have it yet
 	Block netip.Prefix   // holds the addresses of this host's copies
-	// AppAt returns the app of the copy that has an address, and whether that is a one-off command. It
-	// may wait until ctx ends.
+	// AppAt identifies the sender of a query by its IP address. It returns the sender's app, and whether the sender is a
+	// one-off command instead of a regular copy. It may block until ctx ends.
 	AppAt func(ctx context.Context, addr netip.Addr) (app string, client, ok bool)
-	// DialFrom connects to an address from within the network of the copy that has the address from.
+	// DialFrom opens a connection from inside a copy's network namespace. The copy is identified by its IP address.
 	DialFrom func(ctx context.Context, from netip.Addr, network, to string) (net.Conn, error)
 	Upstream *Upstream
 }

@@ -72,11 +72,11 @@ type HostsFile struct {
 	Path string
 
 	block []byte      // the agent's block of entries as last written to the file
-	seen  fs.FileInfo // the file's state when it was last seen to hold block; nil if unknown
+	seen  fs.FileInfo // file metadata from when the entries were last verified; nil if unknown
 }
 
-// Set makes the file hold block; an empty block removes it. It reads the file only if the block
-// or the file has changed since the last call.
+// Set replaces the agent's section of the hosts file. An empty argument deletes the section. The file is not even read if
+// neither it nor the argument has changed since the last call.
 func (h *HostsFile) Set(block []byte) error {
 	info, err := os.Stat(h.Path)
 	if err == nil && h.seen != nil && bytes.Equal(block, h.block) &&

@@ -15,8 +15,8 @@ import (
 // rewrite between two of its writes could lose a line.
 const writeSettleDelay = 200 * time.Millisecond
 
-// WatchFile calls changed once the watch is set up, and then whenever the file at path has been written, replaced or
-// removed, until ctx ends.
+// WatchFile runs the callback whenever the file is written, replaced or removed, until ctx ends. It also runs the callback
+// once at the start.
 func WatchFile(ctx context.Context, path string, changed func()) error {
 	settle := time.AfterFunc(time.Hour, changed)
 	settle.Stop()

@@ -34,12 +34,12 @@ type Resolved struct {
 	domains []string   // the DNS domains that were last passed to systemd-resolved
 	addr    netip.Addr // the address of the dummy interface LinkName
 	started time.Time  // start time of the resolved process that was last configured
-	link    int        // interface index; 0 if resolved serves another network namespace
+	link    int        // index of the dummy interface; 0 if systemd-resolved is in another network namespace
 }
 
-// Set makes systemd-resolved send queries for the zone and its reverse zones to Addr, and reports whether that daemon is
-// running. The dummy interface gets the address spare, because the daemon ignores an interface without one. Set calls the
-// daemon only if the zones or the interface have changed, or the daemon has restarted.
+// Set makes systemd-resolved send queries for the mesh's zones to the agent's DNS server, and reports whether
+// systemd-resolved is running. The setting is attached to a dummy interface. That interface is assigned the given address,
+// because the daemon ignores interfaces without one. The daemon is contacted only after a change or after its restart.
 func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs bool, err error) {
 	socket, err := os.Stat(resolvedSocket)
 	if err != nil {

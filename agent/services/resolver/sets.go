@@ -27,7 +27,7 @@ type appEntry struct {
 
 // nameOwner is an app that answers to a short name such as "db".
 type nameOwner struct {
-	app, name string // name is spelled as it was declared
+	app, name string // the app, and the short name in its original letter case
 	rank      int    // 0 for a Compose service name, 1 for an app name, 2 for an alias; the lowest wins
 }
 
@@ -40,7 +40,8 @@ func shortNames(app string, r names.Reach, network string) []nameOwner {
 	return list
 }
 
-// NewSets builds the names from a names table, with the addresses from the table's view v.
+// NewSets builds the index of DNS names for all app networks. The table supplies each app's networks and aliases, and the
+// view supplies the IP addresses.
 func NewSets(zone string, t names.Table, v names.View) Sets {
 	s := Sets{zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]appEntry, len(t.Apps)), owners: map[names.NetworkID]map[string][]nameOwner{}}
 	for app, a := range t.Apps {
@@ -62,15 +63,16 @@ func NewSets(zone string, t names.Table, v names.View) Sets {
 	return s
 }
 
-// Equal reports whether s and o give the same names.
+// Equal reports whether both indexes resolve every DNS name in the same way.
 func (s Sets) Equal(o Sets) bool {
 	return s.gateway == o.gateway && maps.EqualFunc(s.apps, o.apps, func(a, b appEntry) bool {
 		return a.addr == b.addr && maps.Equal(a.peers, b.peers) && a.Equal(b.Reach)
 	})
 }
 
-// resolveShortName returns the app that a lower-case short name means for the copies of app. If several apps have the name,
-// it prefers an app of the same project, then the lower nameOwner.rank, and then the asking app itself.
+// resolveShortName finds the app behind a lower-case short name such as "db", searching the networks of the asking app. If
+// several apps match, those in the asker's project win. Next, service names beat app names, which beat aliases. On a tie the
+// asking app itself wins.
 func (s Sets) resolveShortName(app, name string) (nameOwner, bool) {
 	asker, known := s.apps[app]
 	var found []nameOwner
@@ -94,9 +96,9 @@ func (s Sets) resolveShortName(app, name string) (nameOwner, bool) {
 	return slices.MinFunc(found, func(a, b nameOwner) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.app, b.app)) }), true
 }
 
-// shortNameAddr returns the address to which b's short name resolves for the copies of app. For a Compose service's own name it
-// returns the zero Addr, which stands for the asking copy's own address. As under Docker, the service can then bind to its
-// name, and reach itself before it is ready. A one-off command, for which client is set, gets the service address instead.
+// shortNameAddr returns the IP address for a short name, which is normally the matched app's service address. If a Compose
+// service looks up its own name, the result is the zero Addr, meaning "the asking copy's own address". As under Docker, the
+// service can then bind to its name and reach itself before it is ready. This exception does not apply to one-off commands.
 func (s Sets) shortNameAddr(app string, client bool, b nameOwner) netip.Addr {
 	if b.app == app && !client && s.apps[app].Service != "" {
 		return netip.Addr{}
@@ -117,9 +119,8 @@ func (s Sets) findPeer(app, name string) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// Neighbours returns the names for the hosts file of an app's copies: the bare and full names of
-// the apps in its networks, and the full names of the apps that it refers to. The zero Addr stands
-// for the copy's own address.
+// Neighbours returns the /etc/hosts entries for an app's copies. They hold the short and full names of the apps in its
+// networks, and the full names of the apps that its spec references. The zero Addr stands for the copy's own address.
 func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 	asker, known := s.apps[app]
 	if !known {
@@ -149,7 +150,7 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 		}
 	}
 
-	// Hosts entries that the app declares override the short names.
+	// Custom /etc/hosts entries in the app's spec override the generated ones.
 	for name, to := range asker.Hosts {
 		if b, ok := s.resolveShortName(app, strings.ToLower(name)); ok {
 			delete(addrs, b.name)

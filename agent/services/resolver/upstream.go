@@ -34,7 +34,8 @@ type Upstream struct {
 	fallback netip.Addr
 }
 
-// NewUpstream returns the resolver of the host whose files lie below root.
+// NewUpstream returns an Upstream that reads the host's DNS configuration. Its argument is the file system root, normally
+// "/".
 func NewUpstream(root string) *Upstream {
 	u := &Upstream{path: filepath.Join(root, "etc/resolv.conf")}
 	for _, path := range []string{"systemd/resolve/resolv.conf", "NetworkManager/no-stub-resolv.conf", "dnsmasq/resolv.conf"} {
@@ -67,7 +68,8 @@ func (u *Upstream) current() ([]netip.AddrPort, netip.Addr) {
 		return u.servers, u.fallback
 	}
 
-	// The kernel cannot send a copy's query to a stub resolver on loopback, so also look at the servers behind it.
+	// Choose a fallback server that copies can query directly. A local stub such as 127.0.0.53 is out of their reach, so
+	// also consider the stub's own upstream servers.
 	for _, path := range u.stubUpstreamFiles {
 		addrs = append(addrs, readNameServers(path)...)
 	}
@@ -125,7 +127,8 @@ func queryServers(ctx context.Context, servers []netip.AddrPort, query *dns.Msg,
 	return last
 }
 
-// exchange asks one server, from a new port and with an id that the copy does not know.
+// exchange sends a query to one server. It uses a fresh source port and a new random query ID, so that the original client
+// cannot forge the reply.
 func exchange(ctx context.Context, dial dialFunc, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
 	conn, err := dial(ctx, server.String())
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 const (
 	ttlFixed    = 60 // TTL in seconds of service addresses
-	ttlVolatile = 2  // TTL in seconds of copies, hosts and negative answers
+	ttlVolatile = 2  // TTL in seconds for negative answers and for addresses that can change
 	udpSize     = 1232
 
 	labelCopies = "copies" // DNS label for an app's ready copies, as in copies.web.main.internal
@@ -166,8 +166,8 @@ func copyRecords(s names.Service) (records []dns.RR) {
 	return records
 }
 
-// oneCopyRecords returns the address record for N.copies.APP: the copy's fixed address if the app has peers, or else the
-// address of a ready copy with a network of its own.
+// oneCopyRecords resolves the name of a single copy, such as 2.copies.db. It returns the copy's stable address, if the app
+// sets peers = true. Otherwise it returns the copy's overlay address, provided that the copy has one and is ready.
 func (z Zone) oneCopyRecords(s names.Service, n string) []dns.RR {
 	for peer, addr := range z.View.Peers(s.App) {
 		if strconv.Itoa(peer) == n {
@@ -184,7 +184,7 @@ func (z Zone) oneCopyRecords(s names.Service, n string) []dns.RR {
 	return nil
 }
 
-// isCopyAddr reports whether addr lies in the range of copies with a network of their own.
+// isCopyAddr reports whether addr belongs to the overlay network from which copies get their IP addresses.
 func (z Zone) isCopyAddr(addr netip.Addr) bool {
 	return z.View.Network != nil && z.View.Network.Range.Contains(addr)
 }

@@ -45,7 +45,8 @@ func extractResetTags(n *Node) *Node {
 	return resets
 }
 
-// applyResets removes from n the keys that are leaves of resets, and returns n.
+// applyResets deletes from the node each key that a later file tags with !reset or !override, and returns the node. The
+// tagged keys come from extractResetTags.
 func applyResets(n, resets *Node) *Node {
 	if byKey := resets.entriesByKey(); len(byKey) > 0 {
 		n.Entries = slices.DeleteFunc(n.Entries, func(e *Node) bool {
@@ -72,7 +73,8 @@ func (l *loader) mergeDocuments(docs []*Node, s scope) *Node {
 		for _, service := range d.root.Get("services").All() {
 			bases.extend(service, 0)
 		}
-		// Each merge walks the whole project, so it counts against the size limits.
+		// A merge takes time in proportion to the whole project. Charge it against the size limits, so that thousands of
+		// tiny documents cannot stall the loader.
 		if !l.countAgainstSizeLimits(d.root.Pos, 0, l.nodes/10) {
 			return root
 		}
@@ -162,7 +164,8 @@ type extendsResolver struct {
 	others   map[string]*extendsResolver // the resolvers of other files, by path; all resolvers share this map
 }
 
-// extend resolves a service's extends key: it replaces the service by a copy of its base with the service merged into it.
+// extend resolves a service's "extends" key, in place. It clones the base service, and then merges the service's own
+// settings over the clone.
 func (b *extendsResolver) extend(service *Node, depth int) {
 	d, extends := b.doc, service.Get("extends")
 	if extends.Empty() || d.err != nil {

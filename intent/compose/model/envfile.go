@@ -90,8 +90,8 @@ type envFile struct {
 	optional, raw bool
 }
 
-// evalEnvFiles evaluates env files in order, and returns their variables as entries. Where a line refers to a variable,
-// its value in outer takes precedence over one from an earlier line.
+// evalEnvFiles evaluates env files in order, and returns their variables as entries. Where a line refers to a variable, the
+// given lookup takes precedence over earlier lines.
 func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 	var entries []*Node
 	earlier := map[string]*Node{}
@@ -112,7 +112,8 @@ func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 				continue
 			}
 
-			// Attribute the literal pieces to this variable, so that messages can mask them.
+			// Any text in an env file may be a secret. Tag it with the variable's name, so that error messages print ${NAME}
+			// instead.
 			value = slices.DeleteFunc(slices.Clone(value), func(p Part) bool { return p.Text == "" })
 			for i, p := range value {
 				if p.Variable == "" {

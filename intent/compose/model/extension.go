@@ -15,7 +15,8 @@ import (
 // Node.Off reports whether the file wrote false.
 const Extension = "x-ganglion"
 
-// offKey is an entry that the loader adds to each mirror and backup, so that a later file can turn the block off or on.
+// offKey is an internal key that records whether x-ganglion.mirror or x-ganglion.backup was set to false. Storing that as an
+// ordinary key lets an override file switch the feature off or on when files are merged.
 const offKey = "x-off"
 
 // Off reports whether n is a mirror or backup block that the file turns off with false.
@@ -56,7 +57,7 @@ func newExtensionShapes() extensionShapes {
 	return extensionShapes{project: recordAllowingEmptyBlocks(project), service: recordAllowingEmptyBlocks(service), volume: recordAllowingEmptyBlocks(data()), mount: recordAllowingEmptyBlocks(mount)}
 }
 
-// shapeOfBlock returns the YAML shape that corresponds to the HCL block with the struct type t.
+// shapeOfBlock derives a YAML schema from the struct type of an HCL block.
 func shapeOfBlock(t reflect.Type) *shape {
 	all, text := fields{}, &shape{}
 	for _, f := range described.Of(t) {
@@ -81,7 +82,8 @@ func shapeOfBlock(t reflect.Type) *shape {
 	return recordAllowingEmptyBlocks(all)
 }
 
-// recordAllowingEmptyBlocks returns a record shape in which a key without a value, such as "mirror:", means an empty block.
+// recordAllowingEmptyBlocks returns the schema of a mapping with fixed keys. A key without a value, such as "mirror:", means
+// an empty block.
 func recordAllowingEmptyBlocks(f fields) *shape {
 	return recordOf("", f).withPostProcessing(func(d *document, n *Node) {
 		for _, e := range n.Entries {

@@ -260,8 +260,8 @@ func (c *referenceChecker) checkDependency(s, e *Node) bool {
 	return false
 }
 
-// checkAcyclic fails if s depends on itself. done holds true for the services that are checked, and false for those on
-// the current path.
+// checkAcyclic reports an error if the service is in a depends_on cycle. The map holds the state of the depth-first search:
+// false while a service is being visited, true once it is finished.
 func (c *referenceChecker) checkAcyclic(s *Node, done map[*Node]bool) {
 	if finished, seen := done[s]; seen {
 		if !finished {

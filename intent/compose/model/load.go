@@ -71,7 +71,8 @@ func (l *loader) lookupEnv(name string) ([]Part, bool) {
 	return []Part{{Text: text, Variable: name}}, true
 }
 
-// projectVariables returns a variable lookup that tries outer first, and then the env files of the project in dir.
+// projectVariables adds the project's env files to a variable lookup. Variables that the given lookup already knows take
+// precedence.
 func (l *loader) projectVariables(dir string, outer lookup) lookup {
 	env, names := lookup(l.lookupEnv), l.input.EnvFiles
 	if len(names) == 0 {
@@ -122,8 +123,8 @@ func (l *loader) directoryOf(file string) string {
 	return dir
 }
 
-// readFile returns the text of a file, and reports whether it was read. at is the line that refers to the file. A
-// missing file is an error unless it is optional.
+// readFile returns the text of a file, and reports whether it was read. A missing file is an error unless it is optional.
+// The error points to the position that refers to the file.
 func (l *loader) readFile(at Pos, name string, optional bool) (string, bool) {
 	if rest, ok := strings.CutPrefix(name, "~/"); ok && lookup(l.lookupEnv).text("HOME") != "" {
 		name = path.Join(lookup(l.lookupEnv).text("HOME"), rest)

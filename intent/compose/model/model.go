@@ -35,10 +35,10 @@ type Project struct {
 	// compose config prints. Keys that begin with x- are kept. Services are in the order of the files.
 	Root  *Node
 	Files []string // the merged Compose files, without those read through "include" or "extends"
-	// Inactive holds the services that no active profile turns on. Root does not have them.
+	// Inactive holds the services that no active profile turns on. They are removed from the tree in Root.
 	Inactive []*Node
 	Profiles []string // the active profiles
-	// Unknown holds the keys that the Compose specification does not have. Root does not have them.
+	// Unknown lists the keys that are not in the Compose specification. They are removed from the tree in Root.
 	Unknown  []Unknown
 	Warnings []Problem // problems that do not stop loading, such as a variable that is not set
 	Unset    []string  // the variables that the files use, and that nothing sets; sorted
@@ -129,7 +129,7 @@ func (n *Node) String() string {
 	return n.Text
 }
 
-// True reports whether n is the boolean true. Load spells booleans "true" and "false".
+// True reports whether the node is the boolean true. Other spellings, such as "yes", were normalized during loading.
 func (n *Node) True() bool { return n.String() == "true" }
 
 // All returns the items of a sequence, or the entries of a mapping.

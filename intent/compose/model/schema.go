@@ -20,13 +20,13 @@ const (
 	anything // any YAML value; its content is not checked
 )
 
-// shape is the schema of one value of the Compose specification, in its long syntax.
+// shape describes one value of the Compose specification, in its long syntax.
 type shape struct {
 	kind    kind
-	fields  fields // for a record: the shape of each key
-	element *shape // for a list or a named mapping: the shape of each element
-	// before and after are optional hooks. The first expands the short syntax of the value. The second runs once the value's
-	// contents are in the long syntax.
+	fields  fields // for a mapping with fixed keys: the schema of each key
+	element *shape // for a list, or a mapping with user-chosen keys: the schema of each element
+	// Both hooks are optional. expandShort converts the value's short syntax. postProcess runs once the value's contents are
+	// in the long syntax.
 	before, after func(*document, *Node)
 	identity      func(*Node) string // returns a list item's key; a later item replaces an earlier one with the same key
 	replaced      bool               // a later file replaces the value instead of merging into it
@@ -34,7 +34,7 @@ type shape struct {
 
 type fields map[string]*shape
 
-// addAll adds each of the space-separated keys with the shape s, and returns f.
+// addAll adds each of the space-separated keys with the same schema, and returns the map.
 func (f fields) addAll(s *shape, keys string) fields {
 	for key := range strings.FieldsSeq(keys) {
 		f[key] = s
@@ -42,7 +42,8 @@ func (f fields) addAll(s *shape, keys string) fields {
 	return f
 }
 
-// recordOf returns a record shape with the fields f, plus a scalar field for each of the space-separated scalarKeys.
+// recordOf returns the schema of a mapping with fixed keys. The keys are the given fields, plus the space-separated
+// scalarKeys, which take plain values.
 func recordOf(scalarKeys string, f fields) *shape {
 	if f == nil {
 		f = fields{}
@@ -58,7 +59,7 @@ func (s shape) withPostProcessing(f func(*document, *Node)) *shape { s.after = f
 func (s shape) identifiedBy(f func(*Node) string) *shape           { s.identity = f; return &s }
 func (s shape) replacedOnMerge() *shape                            { s.replaced = true; return &s }
 
-// child returns the shape of an entry or an item, or nil if the specification does not have the key.
+// child returns the schema of an entry or an item, or nil if the specification does not have the key.
 func (s *shape) child(key string) *shape {
 	switch {
 	case s.kind == anything:
@@ -80,7 +81,7 @@ func wrapScalarUnderKey(key string) func(*document, *Node) {
 	}
 }
 
-// schema returns the shape of a whole Compose file. It is built on first use.
+// schema returns the schema of a whole Compose file. It is built on first use.
 var schema = sync.OnceValue(func() *shape {
 	var (
 		own      = newExtensionShapes()
@@ -177,7 +178,8 @@ func identityByField(key string) func(*Node) string {
 	return func(n *Node) string { return n.Get(key).String() }
 }
 
-// toLongSyntax rewrites n to its long syntax, and checks it against the shape s. where is the path of n in messages.
+// toLongSyntax rewrites a node to Compose's long syntax, and checks it against its schema. keyPath names the node in error
+// messages.
 func (d *document) toLongSyntax(n *Node, s *shape, where string) {
 	if s == nil || s.kind == anything || n.Null || d.err != nil {
 		return
@@ -251,7 +253,8 @@ func merge(base, over *Node, s *shape) *Node {
 	return base
 }
 
-// prune removes the null fields of records, and moves the keys that the specification does not have to p.Unknown.
+// prune removes two kinds of key from the tree: standard keys whose value is null, and keys that are not in the Compose
+// specification. The latter are listed in Project.Unknown.
 func (p *Project) prune(n *Node, s *shape, service string, path []string) {
 	if s.kind == anything {
 		return

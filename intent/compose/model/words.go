@@ -38,7 +38,7 @@ type wordSplitter struct {
 	at       Pos
 	words    []*Node
 	parts    []Part // the finished parts of the current word
-	source   Part   // the part that is being read
+	source   Part   // the input segment being read: literal text, or the value of one variable
 	text     []byte // the bytes of the current word that were read from the current Part
 	inWord   bool   // there is a current word, perhaps an empty one
 	first    byte   // the first byte of the current word

@@ -33,8 +33,9 @@ type Target struct {
 // Remote reports whether the target is reached over https rather than through a unix socket.
 func (t Target) Remote() bool { return t.Login != nil || isRemote(t.Addr) }
 
-// IsHost reports whether an agent runs on this machine or has run there. It also checks the data directory, because the
-// socket is missing while the agent restarts, and a command must not go to another mesh then.
+// IsHost reports whether an agent runs on this machine or has run here. The socket disappears while the agent restarts, so
+// the data directory counts too. Otherwise a command run at that moment could fall back to a saved login, and act on a
+// different mesh.
 func IsHost() bool { return pathExists("/run/ganglion/agent.sock") || pathExists("/var/lib/ganglion") }
 
 func pathExists(path string) bool {
@@ -109,8 +110,8 @@ func (s Store) chooseLogin(addr, name string, isHost bool) (*Login, error) {
 	return &l, nil
 }
 
-// loginForAddress returns a login that knows the first of the comma-separated addresses. Failing that, it returns the
-// default login, or else the first one.
+// loginForAddress picks the saved login to use for a comma-separated address list. It prefers a login whose mesh has a host
+// at the first address. Otherwise it returns the default login or, failing that, any saved login.
 func loginForAddress(all []Login, addrs, defaultName string) *Login {
 	first, _, _ := strings.Cut(addrs, ",")
 	first = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(first), "https://"), "/")

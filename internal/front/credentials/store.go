@@ -182,8 +182,9 @@ func (s Store) SetDefault(name string) error {
 	return durable.ReplacePrivate(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
 }
 
-// Place decides where "ganglion login" stores its credentials: it returns the Login to create or replace. ca is the hash of
-// the mesh's CA, from the token. If name is empty, the result has a name only if a login for that mesh already exists.
+// Place decides where "ganglion login" stores its credentials, and returns the Login to create or replace. The mesh is
+// identified by the hash of its CA. If no name is given, an existing login for that mesh is reused. If there is none, the
+// result is unnamed and the caller must name it.
 func (s Store) Place(name, ca string) (Login, error) {
 	if s.dir == "" {
 		return Login{}, errors.New("HOME is not set; name a directory for the credentials with --dir")
@@ -205,8 +206,8 @@ func (s Store) Place(name, ca string) (Login, error) {
 		return Login{}, fmt.Errorf("%s is the login of another mesh; choose another name, or run ganglion logout %[1]s", name)
 	}
 
-	// Use the store's top directory only while there is no other login. The login there is the implicit default, which a
-	// later login must not become.
+	// The login in the store's top directory is the implicit default. Use that directory only if there is no other login, so
+	// that adding a login never changes the default.
 	if len(s.List()) == 0 && (Occupant(s.dir) == "" || OfAuthority(s.dir, ca)) {
 		return Login{Name: name, Dir: s.dir}, nil
 	}
@@ -253,8 +254,8 @@ func (l Login) Save() error {
 	return durable.ReplacePrivate(filepath.Join(l.Dir, loginFile), append(b, '\n'))
 }
 
-// Remember stores the address that last worked, and the hosts unless they are nil. It does not touch a login that was
-// replaced or removed meanwhile, or whose file belongs to another user, which happens under sudo.
+// Remember saves the address that last worked and the mesh's host list. A nil list keeps the stored one. Nothing is written
+// if the login was replaced or removed meanwhile, or if its file belongs to another user, as under sudo.
 func (l Login) Remember(last string, hosts []Host) error {
 	stored := readLogin(l.Dir)
 	info, err := os.Stat(filepath.Join(l.Dir, loginFile))

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
 
-// Content lists the sources that together make up the initial content of a volume. A part that is nested in another comes
+// Content lists the sources that together make up the initial content of a volume. A source that is nested in another comes
 // after it.
 type Content []Part
 
@@ -26,7 +26,7 @@ type Part struct {
 	Engine          *Engine
 	Volume, Subpath string
 	Dir             string
-	At              string // where the part goes within the new volume; empty means its root
+	At              string // the subdirectory of the new volume that gets these files; empty means its root
 }
 
 func (p Part) String() string {
@@ -48,7 +48,7 @@ func (c Content) String() string {
 	return strings.Join(names, " and ")
 }
 
-// Check fails if a part cannot be read.
+// Check returns an error if any of the source volumes or directories cannot be read.
 func (c Content) Check(ctx context.Context) error {
 	for _, p := range c {
 		if _, err := p.openReader(ctx); err != nil {
@@ -58,8 +58,8 @@ func (c Content) Check(ctx context.Context) error {
 	return nil
 }
 
-// Pack writes the content as one stream in the format of filecopy.Pack. After reading all parts in full, it calls valid, and
-// completes the stream only if that returns nil.
+// Pack writes the files of all sources as one stream, in the format of filecopy.Pack. The callback runs after everything has
+// been read. If it returns an error, the stream is left incomplete.
 func (c Content) Pack(ctx context.Context, w io.Writer, valid func() error) (skipped int, err error) {
 	all := filecopy.NewJoiner(w)
 	for i, p := range c {
@@ -83,10 +83,10 @@ func (c Content) Pack(ctx context.Context, w io.Writer, valid func() error) (ski
 	return skipped + all.Skipped, all.Close()
 }
 
-// partReader produces the tar stream of one part.
+// partReader produces a tar stream of one Docker volume, podman volume or local directory.
 type partReader struct {
 	write     func(context.Context, io.Writer) (skipped int, err error)
-	skipPaths []string // the paths to skip, because the stream has the files of other mounts there
+	skipPaths []string // subpaths to omit, because other volumes are mounted over them
 }
 
 func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) (skipped int, err error) {
@@ -110,7 +110,8 @@ func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) 
 	return skipped, err
 }
 
-// directory returns the directory of a part. plain reports whether the files are there even while no container runs.
+// directory returns the path at which the source's files are stored. alwaysMounted is false for a volume, such as an NFS
+// one, whose files are there only while a container uses it.
 func (p Part) directory(ctx context.Context) (dir string, plain bool, _ error) {
 	if p.Dir != "" {
 		return realPath(p.Dir), true, nil
@@ -125,8 +126,9 @@ func (p Part) directory(ctx context.Context) (dir string, plain bool, _ error) {
 	return list[0].Mountpoint, list[0].Driver == "local" && list[0].Options["device"] == "", nil
 }
 
-// openReader chooses how to read a part so that its files have the owners that containers see. It prefers reading the
-// directory, which needs no container.
+// openReader chooses how to read a source volume or directory. File ownership must come out as it appears inside a
+// container, which differs from the host's view under a rootless engine. Reading the directory directly is preferred,
+// because that needs no container.
 func (p Part) openReader(ctx context.Context) (partReader, error) {
 	e := p.Engine
 	if p.Dir != "" && (e == nil || !e.local || !e.rootless && !e.remapped) {
@@ -178,8 +180,8 @@ func (e *Engine) commandReader(args ...string) partReader {
 	return partReader{write: func(ctx context.Context, w io.Writer) (int, error) { return 0, e.run(ctx, w, args...) }}
 }
 
-// readThroughContainer returns a reader that copies the part out of a container that mounts it. It chooses the container
-// with the fewest other mounts inside the part.
+// readThroughContainer returns a reader that fetches the files with "docker cp", from a container that mounts them. Nested
+// mounts hide files, so it picks the container with the fewest of those.
 func (p Part) readThroughContainer() (best partReader, found bool) {
 	for _, c := range p.Engine.containers {
 		for _, m := range c.Mounts {

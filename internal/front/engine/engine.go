@@ -167,9 +167,9 @@ func (im Image) Pulled() bool {
 	return slices.ContainsFunc(im.RepoDigests, func(d string) bool { return !strings.HasPrefix(d, "localhost/") })
 }
 
-// ImageOf returns the image of a service's container, if that container was created from the image with the given name.
-// Without such a container, it returns the image that has that name now. If built is set, any container of the service
-// matches, because Compose's names for built images differ between its releases.
+// ImageOf returns the image that a Compose service used under this engine. It prefers the image of the service's existing
+// container, and otherwise looks up the image name. The container must have been created from that name, unless builtLocally
+// is true: Compose releases name built images differently.
 func (e *Engine) ImageOf(ctx context.Context, p Project, service, name string, built bool) (im Image, found bool, err error) {
 	var list []Image
 	for _, c := range e.containersOf(p, service) {

@@ -44,7 +44,7 @@ func (c container) number() int {
 	return n
 }
 
-// containersOf returns the containers of a service, without those of compose run.
+// containersOf returns the containers of a service, except one-off containers created by "docker compose run".
 func (e *Engine) containersOf(p Project, service string) []container {
 	return slices.DeleteFunc(slices.Clone(e.containers), func(c container) bool {
 		return c.composeLabel("project") != p.Name || c.composeLabel("service") != service || strings.EqualFold(c.composeLabel("oneoff"), "true")
@@ -78,9 +78,10 @@ func (m mount) isAnonymous() bool {
 	return m.Type == "volume" && len(m.Name) == 64 && strings.Trim(m.Name, "0123456789abcdef") == ""
 }
 
-// Contents returns the engine's data for the volumes of an app, by volume name: one Content for each container of the
-// app's service, or a single one if there is no container. dirs maps volume names to the local directories that seed them.
-// unmatched lists the anonymous volumes that match no volume of the app.
+// Contents finds the existing Docker or podman data to import into an app's volumes. The result is keyed by the app's volume
+// names. Each value has one element per container of the service, or a single element if there is no container. localDirs
+// gives the bind-mounted directory, if any, for each volume name. Anonymous volumes that fit nowhere in the app are returned
+// separately.
 func (e *Engine) Contents(p Project, app intent.App, dirs map[string]string) (found map[string][]Content, unmatched []Part) {
 	found = map[string][]Content{}
 	containers := e.containersOf(p, app.Service)
@@ -103,9 +104,9 @@ func (e *Engine) Contents(p Project, app intent.App, dirs map[string]string) (fo
 	return found, unmatched
 }
 
-// addAnonymousVolumes adds each anonymous volume of a container to the content of the app volume whose path contains it, and
-// returns those that match no app volume. Under Docker, an image's VOLUME gets an anonymous volume even if the Compose file
-// mounts a directory above it. The app has only the outer volume, so the data must go there.
+// addAnonymousVolumes assigns a container's anonymous volumes to the app's volumes by mount path, and returns those that
+// match none. For example, with a mount at /data and an image with VOLUME /data/db, Docker creates an anonymous volume for
+// /data/db. The app has only the volume at /data, so the files go into its subdirectory db.
 func (e *Engine) addAnonymousVolumes(parts map[string]Content, app intent.App, c container) (unmatched []Part) {
 	for _, m := range slices.SortedFunc(slices.Values(c.Mounts), func(a, b mount) int { return strings.Compare(a.Destination, b.Destination) }) {
 		if !m.isAnonymous() {
@@ -131,8 +132,9 @@ func (e *Engine) addAnonymousVolumes(parts map[string]Content, app intent.App, c
 	return unmatched
 }
 
-// CheckIdle fails if a container that can write to the content is running, or has started since Open. services are the
-// project's services whose apps are about to start; their containers must not run with writable mounts either.
+// CheckIdle verifies that the data to import is not being modified. It fails if a container with write access to the data is
+// running, or has started since Open. The listed services are about to start as apps, so it also fails if their containers
+// run with any writable mount.
 func (e *Engine) CheckIdle(ctx context.Context, content Content, p Project, services []string) error {
 	current, err := e.listContainers(ctx)
 	if err != nil {
@@ -157,8 +159,9 @@ func (e *Engine) CheckIdle(ctx context.Context, content Content, p Project, serv
 	return nil
 }
 
-// isWritableThrough reports whether a writable mount gives access to the part. A mount of a parent directory counts only
-// for the project's own containers, because tools that monitor a host mount all of it.
+// isWritableThrough reports whether a container's mount gives access to this volume or directory. A mount of a parent
+// directory counts only if the container belongs to the project. This ignores monitoring tools that mount the host's whole
+// file system.
 func (p Part) isWritableThrough(e *Engine, m mount, ofProject bool) bool {
 	if p.Dir == "" {
 		return p.Engine == e && m.Name == p.Volume

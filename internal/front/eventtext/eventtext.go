@@ -95,12 +95,15 @@ type Text struct {
 // Of describes an event in a sentence. An unknown kind of event, from a later release, is shown by its raw name.
 func Of(e events.Event) Text {
 	f, phrase := placeholderValues(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
-	if f["run_ended"] == "true" { // the leader emits the end of a job's run, so ${here} would name the wrong host
+	// This event reports the end of a job's run. It is recorded by the leader, not by the host that ran the job, so omit the
+	// host from the sentence.
+	if f["run_ended"] == "true" {
 		phrase = "${it}"
 	}
 
 	text := fillPlaceholders(phrase, f)
-	// Append the event's reason or error, unless it begins with "stopped; " and so only repeats the phrase.
+	// Append the event's reason or error. Skip a reason that begins with "stopped; ", because the sentence already says
+	// that.
 	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") {
 		text += ": " + why
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 )
 
-// Worth selects the hosts that a login should remember for failover: the voters first, then the other hosts that are
-// alive, then the rest. known are the hosts that it remembers so far, and via is the address that returned the list.
+// Worth picks, from the mesh's current host list, the hosts that a login should save for failover. Voters come first, then
+// other live hosts, then the rest. If an address is incomplete, it is filled in from the previously saved hosts, or with the
+// port of the host that answered.
 func Worth(listed []api.Host, known []credentials.Host, via string) []credentials.Host {
 	rank := func(h api.Host) int {
 		switch {

@@ -50,8 +50,8 @@ type probeResult struct {
 	err       error
 }
 
-// raceHosts probes the hosts in parallel, with staggered starts. It returns the first host that reaches the leader, or else
-// the best one that has the given minimum fitness, or nil. It closes all other connections.
+// raceHosts probes the hosts in parallel, with staggered starts. It returns the first host that reaches the leader. Failing
+// that, it returns the best host that meets the given minimum, or nil. It closes all other connections.
 func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitness) (winner *candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	var trying sync.WaitGroup
@@ -103,8 +103,9 @@ func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitne
 	return bestCandidate(all, least)
 }
 
-// bestCandidate returns the first of the best candidates that may still serve a request. If any host has denied access it
-// returns nil, because a host without a leader may not know that the token was revoked.
+// bestCandidate returns the usable host with the best probe result; on a tie, the earlier one wins. It returns nil if any
+// host has denied access. The token may then be revoked, and a host that still accepts it may just be cut off from the
+// leader.
 func bestCandidate(all []*candidate, least fitness) (best *candidate) {
 	for _, c := range all {
 		if api.CodeOf(c.err) == api.CodeDenied {
@@ -117,15 +118,15 @@ func bestCandidate(all []*candidate, least fitness) (best *candidate) {
 	return best
 }
 
-// probe connects to a host, and sends updates of its fitness to results. The last update has fitnessReachesLeader or an
-// error. It sets c.conn before the first update, and c.listed before the last.
+// probe connects to a host and tests it in stages, sending each outcome on the channel. The final outcome is
+// fitnessReachesLeader or an error. c.conn is set before the first send, and c.listed before the last.
 func (t *Transport) probe(ctx context.Context, c *candidate, results chan<- probeResult) {
 	var err error
 	if c.conn, err = t.dial(ctx, c.Addr); err != nil {
 		results <- probeResult{c, fitnessSilent, err}
 		return
 	}
-	if t.firstHost == nil { // with a single host there is nothing to choose or to learn
+	if t.firstHost == nil { // only one host is configured, so use it without further tests
 		results <- probeResult{c, fitnessReachesLeader, nil}
 		return
 	}

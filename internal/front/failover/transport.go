@@ -41,8 +41,9 @@ type Config struct {
 	Hosts []Host
 	Last  string // the address to try first; empty: that of the first host
 	TLS   *tls.Config
-	// Learn, unless nil, is called with the address of each new connection. If List is set and a leader has answered, it
-	// also gets the hosts of the mesh. It returns the hosts to use from then on.
+	// Learn is an optional callback that refreshes the list of hosts after each new connection. It receives the connected
+	// address, and returns the hosts to use from then on. Its second argument is the mesh's current host list. That list is
+	// nil unless Config.List is true and the leader could be reached.
 	Learn  func(addr string, listed []api.Host) []Host
 	List   bool
 	Notify func(text string) // receives a message for the user when requests go to an unexpected host
@@ -66,7 +67,7 @@ type Transport struct {
 	timings         timings
 	hint            string        // advice that is added to the error if no host answers
 	firstHost       *Transport    // sends host-specific requests to the first host; nil if there is no other host
-	firstHostNotice sync.Once     // tells the user once which host answers host-specific requests
+	firstHostNotice sync.Once     // ensures that the user is told only once which host handles requests such as /v1/local/…
 	racing          chan struct{} // semaphore, held while raceHosts probes hosts for a new connection
 	changes         atomic.Int64
 
@@ -164,8 +165,8 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 }
 
-// withUnknownOutcome returns err, or an error with api.CodeUnknown if an earlier attempt may have carried out the write.
-// doubt is the error of that attempt, or nil.
+// withUnknownOutcome returns the request's error. If an earlier attempt may have carried out the write, it returns an error
+// with api.CodeUnknown instead. earlierErr is the error of that attempt, or nil.
 func withUnknownOutcome(req *http.Request, doubt, err error) error {
 	if doubt == nil {
 		return err
@@ -255,7 +256,8 @@ func (b *responseBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// explainCancel replaces a cancellation that the caller did not cause by errConnAbandoned.
+// explainCancel returns errConnAbandoned if the request was cancelled by a failover rather than by the caller. Other errors
+// pass through.
 func (b *responseBody) explainCancel(err error) error {
 	if errors.Is(err, context.Canceled) && b.caller.Err() == nil {
 		return errConnAbandoned
@@ -331,8 +333,8 @@ func (t *Transport) candidates(without string) (all []*candidate) {
 	return all
 }
 
-// switchToCandidate makes the connection that raceHosts chose the current one. If its host is not the expected one, it notifies
-// the user, and gives the argument why as the reason.
+// switchToCandidate starts using the candidate's connection, and abandons the previous one. If the new host is not the
+// expected one, it tells the user so, with the given reason.
 func (t *Transport) switchToCandidate(c *candidate, expected Host, why string, users int) *hostConn {
 	l := &hostConn{Host: c.Host, conn: c.conn, users: users, used: true}
 	l.abandoned, l.markAbandoned = context.WithCancel(context.Background())
@@ -400,7 +402,7 @@ func (t *Transport) tryFailover(ctx context.Context, l *hostConn) bool {
 func (t *Transport) monitorConn(l *hostConn) {
 	for sleep.For(l.abandoned, t.timings.check) && l.conn.Err() == nil {
 		t.mu.Lock()
-		due := (l.used || l.users > 0) && l.uploads == 0 // skip the check during an upload, which would delay it on a slow link
+		due := (l.used || l.users > 0) && l.uploads == 0 // no health check during an upload: it could time out on a saturated link
 		l.used = false
 		t.mu.Unlock()
 		if !due {

@@ -30,8 +30,9 @@ const stdinName = "standard input"
 // limits.
 const maxLocalFile = 1 << 20
 
-// Compose writes a Compose project to out as HCL. path is a file, its directory, or - for standard input. Values that look
-// like passwords are replaced by references to secrets of the mesh, unless secrets is set.
+// Compose converts a Compose project and writes it as HCL. The path is a file, its directory, or "-" for standard input.
+// Values that look like passwords become references to secrets of the mesh. If showPasswords is true, they are printed in
+// plain text instead.
 func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 	var stdin []byte
 	var err error
@@ -72,7 +73,7 @@ type composeSource struct {
 	input model.Input
 	model *model.Project
 	set   string
-	name  string // the project name that the user gave explicitly, not through --set
+	name  string // the project name from ProjectOptions.Name; empty if the user gave none
 }
 
 // openProject reads the files of a Compose project.
@@ -227,8 +228,8 @@ func (d projectDir) examine(name string) (compose.Entry, error) {
 // ownerFS implements compose.OwnerFS.
 type ownerFS struct{ fs.StatFS }
 
-// Owner returns a file's owner as UID:GID, or "" for root. It does so only on Linux, because elsewhere Docker does not
-// pass owners on either.
+// Owner returns a file's owner as UID:GID, or "" for root. On systems other than Linux it always returns "". That matches
+// Docker Desktop, whose bind mounts do not preserve the host's owners.
 func (ownerFS) Owner(info fs.FileInfo) string {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && runtime.GOOS == "linux" && st.Uid+st.Gid != 0 && max(st.Uid, st.Gid) <= math.MaxInt32 {
 		return fmt.Sprintf("%d:%d", st.Uid, st.Gid)

@@ -24,15 +24,15 @@ const (
 type appDifference int
 
 const (
-	diffNone  appDifference = iota // at most the image tag differs, and a few variables are added
+	diffNone  appDifference = iota // the same, except perhaps for the image tag and a few new environment variables
 	diffSmall                      // most environment variables agree
 	diffLarge
-	diffImage // the image is another program
+	diffImage // the images have different names, such as mysql and postgres
 )
 
-// matchProject decides whether the apps that an earlier release deployed belong to a Compose project. project holds the
-// project's apps as that release would convert them. A false match would run one project on the data of another, so in doubt
-// the result is undecided.
+// matchProject guesses whether apps deployed by an older release, which recorded no project, belong to a Compose project.
+// The project's apps must be converted as that release did. A false match would run one project on another's data, so a
+// doubtful case is reported as undecided.
 func matchProject(project, present []intent.App) projectMatch {
 	var count [diffImage + 1]int
 	var keptData, editedData, otherData bool // which differences were seen among apps with volumes
@@ -67,8 +67,8 @@ func matchProject(project, present []intent.App) projectMatch {
 	return sameProject
 }
 
-// countAppsOutsideProject counts the deployed apps that run an image and are not in the project. all is their total. linked counts
-// those that depend on an app of the project, or that such an app depends on.
+// countAppsOutsideProject counts the deployed container apps that are not in the project. It also counts how many of them
+// are linked to the project by a dependency, in either direction.
 func countAppsOutsideProject(project, present []intent.App) (linked, all int) {
 	inProject := func(name string) bool {
 		return slices.ContainsFunc(project, func(a intent.App) bool { return a.Name == name })
@@ -100,8 +100,8 @@ func dependenciesOf(a intent.App) []string {
 	return names
 }
 
-// classifyAppDifference rates how much an app's new declaration (next) differs from the deployed app (present). Unlike the
-// declaration, the deployed app includes the volumes that its image declares.
+// classifyAppDifference rates how much an app's new declaration differs from the deployed app. Unlike the declaration, the
+// deployed app includes the volumes that its image declares.
 func classifyAppDifference(present, next intent.App) appDifference {
 	was, is := imageRepository(present.Run.Image), imageRepository(next.Run.Image)
 	if was == "" || was[strings.LastIndex(was, "/")+1:] != is[strings.LastIndex(is, "/")+1:] {

@@ -28,8 +28,10 @@ type Loader struct {
 	Note      func(string)                // gets a line for each part of a Compose file that is left out
 	Vars      map[string]string           // the values of --var
 
-	Set     string // the set to apply the intents to; if empty, none, or a Compose project's name
-	Take    bool   // lets a Compose project replace apps that are outside of its set (--take)
+	// Set is the value of --set: the name under which the declarations are managed together. For a Compose project it
+	// defaults to the project's name. Other input has no default.
+	Set     string
+	Take    bool // lets a Compose project take over existing apps that it does not own (--take)
 	Project ProjectOptions
 	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
 	// the project counts as new.
@@ -42,9 +44,9 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 	return in, err
 }
 
-// Read reads the intents in path: an HCL file or a directory of them, a directory with a Go main
-// package, a Compose file or its directory, or "-" for HCL, Compose or the JSON that the Go form
-// prints. The Project is nil unless path is a Compose project.
+// Read loads declarations from a path. A file may be HCL or Compose. A directory may hold HCL files, a Compose project or a
+// Go main package. The path "-" reads HCL, Compose or JSON from standard input. The returned Project is nil unless the input
+// is Compose.
 func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project, error) {
 	in, err := l.readNonCompose(ctx, path)
 	if found, ok := errors.AsType[*composeDetected](err); ok {

@@ -14,15 +14,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
-// Program is the source of a live program: Go code, or static executables.
+// Program is the input of "ganglion apply --live": a program that the leader reruns to compute declarations. It consists of
+// Go source or of static executables.
 type Program struct {
 	path     string
 	buildDir string            // the temporary directory for the builds of a Go program; empty for executables
 	files    map[string]string // the paths of the executables, by GOOS/GOARCH
 }
 
-// OpenProgram finds a live program in path: a directory with a Go main package, a static
-// executable, or a directory with one for each architecture. The caller must close it.
+// OpenProgram locates the program for "ganglion apply --live". The path is a Go main package, a static executable, or a
+// directory with one executable per architecture. The caller must close the result.
 func OpenProgram(path string) (*Program, error) {
 	p := &Program{path: path, files: map[string]string{}}
 	if _, err := os.Stat(path); err != nil {
@@ -104,7 +105,7 @@ func (p *Program) For(ctx context.Context, archs []string) (files map[string]str
 }
 
 // executableFor returns the path of the executable for a platform, and builds it from Go source if needed. The build is
-// reproducible. It embeds the time zones, because a live program cannot read files.
+// reproducible. It embeds the time zone database, because the program runs in a sandbox without file access.
 func (p *Program) executableFor(ctx context.Context, goos, arch string) (string, error) {
 	platform := goos + "/" + arch
 	if path := p.files[platform]; path != "" {

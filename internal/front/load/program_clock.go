@@ -11,8 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// ClockWarnings returns a line for each place where the main package of a Go program reads the
-// clock. The leader does not see such a read, and so does not run the program as time passes.
+// ClockWarnings returns a warning for each use of time.Now, time.Since or time.Until in the program's main package. The
+// leader reruns a program only when a value that it got from intent.View changes. A program that uses the system clock is
+// therefore not rerun as time passes.
 func (p *Program) ClockWarnings() (lines []string) {
 	entries, _ := os.ReadDir(p.path) // fails if the path is an executable, which has no source to scan
 	for _, e := range entries {

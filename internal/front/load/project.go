@@ -21,7 +21,7 @@ type ProjectOptions struct {
 	// was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
-	Name     string // project name; default: the name of the set, or else the one that Compose chooses
+	Name     string // project name; default: the value of --set, or else the name that Compose would choose
 	Profiles []string
 	EnvFiles []string
 	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
@@ -34,14 +34,16 @@ type ProjectOptions struct {
 	AllMounts bool
 }
 
-// Form says how to treat apps that an earlier release deployed under the names of a Compose project's services.
+// Form says what to do if the mesh already has apps named like the project's services. Older releases deployed Compose
+// projects under such plain names, and did not record which project an app came from.
 type Form string
 
-// The values of Form. By default the apps are compared with the project, and it is an error if the result is unclear.
+// The values of Form. If none is set, ganglion guesses from the existing apps' images, variables and volumes whether they
+// belong to the project. If it cannot tell, it fails and asks the user to choose.
 const (
-	FormEarlier Form = "earlier" // the deployed apps belong to the project, and keep the legacy conversion
-	FormNew     Form = "new"     // the apps do not belong to the project
-	FormConvert Form = "convert" // the apps belong to the project, and are converted to the current form
+	FormEarlier Form = "earlier" // update the existing apps, converting the project as older releases did
+	FormNew     Form = "new"     // deploy a new project beside the existing apps, and leave those alone
+	FormConvert Form = "convert" // migrate the existing apps, giving them private networks, files and secrets
 )
 
 // firstSetFlag returns the flag of the first Compose-only option that is set, or "".
@@ -66,11 +68,13 @@ func (o ProjectOptions) firstSetFlag() string {
 // Mesh is the state of the mesh that the conversion of a project needs.
 type Mesh struct {
 	Apps       []compose.Declared
-	SecretSets map[string]string // the set that owns each secret; nil: not known
+	SecretSets map[string]string // maps each secret to the project that owns it; nil if unknown
 	Earlier    bool              // a voter runs an earlier release that has no projects
 	NoNetworks bool              // no host can give a copy its own network
 
-	Dev, BelowLineage bool // it is a development mesh; an older voter lacks some fields (see compose.Options)
+	// These two flags are passed on to compose.Options. The first marks a development mesh. The second is true if a voter
+	// runs an older release that lacks some declaration fields.
+	Dev, BelowLineage bool
 }
 
 // Add records an app of the mesh.
@@ -83,26 +87,26 @@ type Project struct {
 	Set     string
 	Secrets map[string][]byte
 	Data    []compose.Data // local directories to copy into volumes, relative to the working directory
-	// Name is Docker's name for the project, and Named lists Docker's names for its volumes. Both are empty if the project
-	// uses the legacy conversion of earlier releases.
+	// Name is the project's name in Docker. The next field holds Docker's names for its volumes. Both are empty if the
+	// project is converted as older releases did (FormEarlier).
 	Name  string
 	Named []compose.NamedVolume
-	// Inactive and Dropped list the deployed apps of the set that the new intents lack. An app is in Inactive if its
-	// service's profile is off, and otherwise in Dropped.
+	// Inactive lists the project's deployed apps whose Compose profile is now off. Dropped lists those whose service was
+	// removed from the Compose files.
 	Inactive, Dropped []string
-	// Stays counts the apps of the intents that are already deployed, and Added counts the new ones.
+	// These fields count the converted apps that are already deployed, and those that are new.
 	Stays, Added int
 }
 
-// conversionPlan says how a Compose project is converted for a mesh: in which form, and with which existing apps.
+// conversionPlan says whether a Compose project is converted as older releases did, and which existing apps it takes over.
 type conversionPlan struct {
 	earlier bool
-	adopted []string // deployed apps without a set that the project takes over
+	adopted []string // existing apps that the project takes over; so far they belong to no project
 	note    string
 }
 
-// convertForMesh converts a Compose project for the current state of the mesh, and makes sure that it takes over no app of
-// another set.
+// convertForMesh converts a Compose project, taking into account what is already deployed. It refuses to overwrite apps that
+// the project does not own, unless Loader.Take is set.
 func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.Intents, *Project, error) {
 	var mesh *Mesh
 	if l.Mesh != nil {
@@ -126,8 +130,9 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 				o.Apps[i].Set = src.set
 			}
 		}
-		// A project that already has private networks keeps them, even with --accept all, while the hosts that provide
-		// them are off.
+		// Fall back to the host's network if no host supports private networks. If the project already uses them, the
+		// capable hosts may only be down. The fallback then needs an explicit "--accept host-network"; "--accept all" is not
+		// enough.
 		isolated := slices.ContainsFunc(o.Apps, func(d compose.Declared) bool { return d.Set == src.set && d.Spec.Run.OwnNetwork() })
 		o.HostNetwork = mesh.NoNetworks && (!isolated || slices.Contains(o.Accept, compose.AcceptHostNetwork))
 		o.Dev, o.BelowLineage = mesh.Dev, mesh.BelowLineage
@@ -230,7 +235,7 @@ func hasApp(apps []intent.App, name string) bool {
 // planConversion decides whether a project is converted in the current form or in that of earlier releases.
 func (l Loader) planConversion(src *composeSource, mesh *Mesh) (conversionPlan, error) {
 	form, present := l.Project.Form, false
-	plain := map[string][]intent.App{} // the apps without a service name, by set
+	plain := map[string][]intent.App{} // apps that an older release may have deployed, keyed by their --set name
 	for _, d := range mesh.Apps {
 		if d.Spec.Service == "" {
 			plain[d.Set] = append(plain[d.Set], d.Spec)
@@ -255,9 +260,9 @@ func (l Loader) planConversion(src *composeSource, mesh *Mesh) (conversionPlan, 
 	return chooseLegacyOrCurrentForm(src.set, form, apps, plain, mesh.Earlier)
 }
 
-// chooseLegacyOrCurrentForm chooses between the current and the legacy conversion for a project that is not yet deployed with the current
-// one. apps are the project's apps under the legacy conversion. plain holds, by set, the deployed apps without a service
-// name, which an earlier release may have created.
+// chooseLegacyOrCurrentForm decides whether an older release has deployed this project, and so how to convert it. It
+// compares legacyApps, the project as such a release would convert it, with the deployed apps of unknown origin. Those are
+// grouped by their --set name. The user's choice, if any, settles doubtful cases.
 func chooseLegacyOrCurrentForm(set string, form Form, apps []intent.App, plain map[string][]intent.App, earlierMesh bool) (conversionPlan, error) {
 	overlap := func(set string) (names []string) {
 		for _, a := range apps {
@@ -306,7 +311,7 @@ func chooseLegacyOrCurrentForm(set string, form Form, apps []intent.App, plain m
 		return conversionPlan{earlier: true, note: earlierMeshNote}, nil
 	}
 
-	for _, other := range slices.Sorted(maps.Keys(plain)) { // an earlier apply may have put the project's apps into another set, with --set
+	for _, other := range slices.Sorted(maps.Keys(plain)) { // check whether the project was deployed earlier under a different --set name
 		if other != "" && matchProject(apps, plain[other]) == sameProject {
 			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.AsTyped(other), limitedNameList(overlap(other)))
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Vars returns the variables in the given files, and then those in words of the form NAME=VALUE. A later value replaces an
-// earlier one.
+// Vars merges the variables from --var-file files and from --var NAME=VALUE arguments, in that order. A later value replaces
+// an earlier one.
 func Vars(files, words []string) (map[string]string, error) {
 	vars := map[string]string{}
 	for _, file := range files {

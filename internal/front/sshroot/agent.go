@@ -22,9 +22,9 @@ import (
 // firstAnswerTimeout is how long an agent may take to answer the first request on a connection.
 const firstAnswerTimeout = 30 * time.Second
 
-// Transport returns an HTTP transport that reaches the socket of an agent through ssh. Each connection goes to the first
-// of dests whose agent answers; root logins are tried first, and destinations that have failed last. Unless meshID is empty, the agent must be in
-// that mesh, because a destination may have joined another one.
+// Transport returns an HTTP transport that reaches an agent's socket through ssh. It tries the destinations until an agent
+// answers. Those with the fewest past failures go first, and among them the root logins. If meshID is not empty, agents of
+// other meshes are skipped.
 func (p *Pool) Transport(meshID string, dests func() []string) *http.Transport {
 	d := &dialer{pool: p, meshID: meshID, dests: dests, failures: map[string]int{}}
 	return &http.Transport{DialContext: d.dial, DisableCompression: true}

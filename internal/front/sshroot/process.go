@@ -90,7 +90,7 @@ type sshProcess struct {
 	stop   context.CancelFunc
 	stderr *stderrWatcher
 	ended  chan struct{}
-	code   int // exit code of ssh; valid once the channel ended is closed
+	code   int // exit code of ssh; valid only after the process has exited
 }
 
 // startScript starts ssh, becomes root and sends the script. ctx limits only these steps, not the script's run.
@@ -191,8 +191,8 @@ func (p *Pool) becomeRoot(ctx context.Context, dest string, proc *sshProcess) er
 	}
 }
 
-// becomeRootError returns the error for a login that ended before it became root. stdout and stderr are the last lines that the
-// login printed.
+// becomeRootError returns the error for an ssh session that ended without getting a root shell. The last two arguments are
+// the session's final lines of output.
 func becomeRootError(dest, stdout, stderr string) error {
 	// On cloud images, logging in as root only runs a forced command, which prints the user to log in as.
 	if rootFirstSortKey(dest) == 0 && stdout != "" {

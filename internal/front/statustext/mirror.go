@@ -32,7 +32,7 @@ func Mirror(m topology.MirrorStatus, now time.Time) string {
 // Backup describes the last backup of a copy, as in "in offsite, 2 hours ago".
 func Backup(b topology.BackupStatus, now time.Time) string {
 	text := "none in " + b.Target + " yet"
-	if b.Host != "" { // name the host, because another host may have made backups before it
+	if b.Host != "" { // name the host: the target may hold older backups made by a different host
 		text = "none by " + b.Host + " in " + b.Target + " yet"
 	}
 	if !b.Taken.IsZero() {
@@ -61,7 +61,7 @@ func problemSuffix(late bool, why string) string {
 	return ""
 }
 
-// Proof describes the test restores (proofs) of a copy's backups, as in "2 days ago, restored in 1m20s".
+// Proof describes the restore tests of a copy's backups, as in "2 days ago, restored in 1m20s".
 func Proof(p topology.ProofStatus, now time.Time) string {
 	text := "never"
 	if !p.Proved.IsZero() {

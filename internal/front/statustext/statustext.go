@@ -70,8 +70,8 @@ func Roles(cp topology.CopyStatus) string {
 	return " (" + textfile.OneLine(strings.Join(roles, ", ")) + ")"
 }
 
-// Selected lists the copies that serve each port with a selecting check, as in "primary: db/1, replica: 2 copies", or
-// returns "".
+// Selected lists which copies currently hold each role of an app, as in "primary: db/1, replica: 2 copies". A role is a port
+// whose traffic is routed by a health check (Check.Selects). The result is "" if the app has no such port.
 func Selected(st topology.AppStatus) string {
 	if st.Service == nil {
 		return ""

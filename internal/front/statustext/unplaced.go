@@ -21,7 +21,7 @@ func Unplaced(st topology.AppStatus) (list []topology.CopyStatus) {
 	return list
 }
 
-// NonePlaced reports whether all copies of an app that should run are unplaced.
+// NonePlaced reports whether the app has unplaced copies and no placed ones. Stopped copies are ignored.
 func NonePlaced(st topology.AppStatus) bool {
 	return len(Unplaced(st)) > 0 && !slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool {
 		return cp.NoPlace == "" && cp.State != topology.CopyStopped

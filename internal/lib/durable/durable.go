@@ -13,10 +13,9 @@ import (
 	"slices"
 )
 
-// Replace atomically writes data to the file at path, with that mode. On success the
-// content survives a loss of power. On error the file is most likely unchanged. It writes
-// path.new first, so calls for one path must not overlap. It works on a full disk while
-// there are spare files: see Provide.
+// Replace atomically writes data to the file at path, with the given permissions. On success the content survives a loss of
+// power. On error the file is most likely unchanged. It writes path.new first, so calls for one path must not overlap. On a
+// full disk it uses the space that Provide has reserved.
 func Replace(path string, data []byte, mode fs.FileMode) error {
 	err := replaceViaTempFile(path, data, mode)
 	if isOutOfSpace(err) && replaceViaSpareFile(path, data, mode, true) == nil {
@@ -34,7 +33,7 @@ func replaceViaTempFile(path string, data []byte, mode fs.FileMode) error {
 }
 
 // ReplacePrivate atomically writes a file of mode 0600. Unlike Replace, it may be called by several processes at once, and
-// does not fall back to a spare file on a full disk.
+// it fails on a full disk.
 func ReplacePrivate(path string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if cause := errors.Unwrap(err); errors.Is(err, fs.ErrNotExist) { // the temporary name means nothing to a user

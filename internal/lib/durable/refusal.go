@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// SpareDir is the name of the subdirectory that holds spare files. These reserve disk space so that the files below its
-// parent directory can be rewritten on a full disk; see Provide.
+// SpareDir is the name of a subdirectory of preallocated files, which reserve disk space. Files in the parent directory's
+// tree can use that space when the disk is full; see Provide.
 const SpareDir = "spare"
 
 // The reasons why a file system refuses writes.

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spareClasses lists how many spare files of each size a directory has: 5.25 MiB in all.
+// spareClasses lists the files that are preallocated as a reserve for a full disk, by count and size. They take 5.25 MiB in
+// all.
 var spareClasses = []spareFileClass{{64, 4 << 10}, {16, 64 << 10}, {4, 1 << 20}}
 
 type spareFileClass struct {
@@ -23,10 +24,10 @@ type spareFileClass struct {
 	size  int64
 }
 
-// Provide creates the spare files of dir, or restores those that were used. Spare files reserve blocks and inodes. When
-// the file system has none left, Replace and Swap write a file below dir into a spare file, and exchange it with the
-// old file, whose blocks then become spare. So a full disk still allows any number of changes to small files. Only new
-// files use spare files up.
+// Provide reserves blocks and inodes, so that small files under dir can still be written when the disk is full. It
+// preallocates spare files, and recreates any that were used. On a full disk, Replace and Swap write the new content into a
+// spare file and exchange it with the target. The old target then becomes a spare file. So only new files use up the
+// reserve; rewrites do not.
 func Provide(dir string) error {
 	dir = filepath.Join(dir, SpareDir)
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -51,8 +52,8 @@ func spareFileName(size int64, n int) string {
 	return strconv.FormatInt(size, 10) + "-" + strconv.Itoa(n)
 }
 
-// readSpareDir returns the spare files in dir. ok is false unless Provide made the directory, since an unrelated one may
-// have the same name.
+// readSpareDir lists the preallocated files in dir. It returns false if dir is unreadable or holds any other file, since it
+// may then be an unrelated directory with the same name.
 func readSpareDir(dir string) (entries []fs.DirEntry, ok bool) {
 	entries, err := os.ReadDir(dir)
 	foreign := slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
@@ -65,8 +66,8 @@ func readSpareDir(dir string) (entries []fs.DirEntry, ok bool) {
 	return entries, err == nil && !foreign
 }
 
-// createSpareFile ensures that a spare file of that size exists at path. A spare file that has been used is recreated,
-// because it holds another file's old content.
+// createSpareFile ensures that a preallocated file of the given size exists at path. If the file has been used, it is
+// recreated, because it holds another file's old content.
 func createSpareFile(path string, size int64) error {
 	if info, err := os.Lstat(path); err == nil && info.Size() == size && allocatedBytes(info) >= size {
 		return nil
@@ -83,7 +84,7 @@ func createSpareFile(path string, size int64) error {
 	return unix.Fallocate(int(f.Fd()), 0, 0, size)
 }
 
-// removeSpareFile removes a spare file, unless it is being used.
+// removeSpareFile removes a preallocated file, unless a writer is using it.
 func removeSpareFile(path string) (removed bool, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -105,8 +106,8 @@ func allocatedBytes(info fs.FileInfo) int64 {
 	return 0
 }
 
-// lockSpareFile locks the spare file f, which was opened at path. It returns false if another writer has locked the file,
-// or has just moved it away.
+// lockSpareFile locks the preallocated file f, which was opened at path. It returns false if another writer has locked the
+// file, or has just moved it away.
 func lockSpareFile(f *os.File, path string) bool {
 	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return false
@@ -118,7 +119,8 @@ func lockSpareFile(f *os.File, path string) bool {
 
 var errNoSpare = errors.New("no spare file is left")
 
-// replaceViaSpareFile replaces the file at path by writing data to a spare file of a parent directory, and moving that into place.
+// replaceViaSpareFile replaces the file at path without needing free disk space. It searches upwards from path for a
+// preallocated file, writes data to it, and moves it into place.
 func replaceViaSpareFile(path string, data []byte, mode fs.FileMode, flush bool) error {
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		for _, spare := range spareFilesThatFit(filepath.Join(dir, SpareDir), int64(len(data))) {
@@ -133,7 +135,7 @@ func replaceViaSpareFile(path string, data []byte, mode fs.FileMode, flush bool)
 	}
 }
 
-// spareFilesThatFit returns the spare files in dir that can hold size bytes, the smallest first.
+// spareFilesThatFit returns the preallocated files in dir that can hold size bytes, the smallest first.
 func spareFilesThatFit(dir string, size int64) (paths []string) {
 	entries, ok := readSpareDir(dir)
 	if !ok {
@@ -152,8 +154,8 @@ func spareFilesThatFit(dir string, size int64) (paths []string) {
 	return paths
 }
 
-// writeViaSpareFile writes data to a spare file, and exchanges that with the file at path. done is false if another writer
-// uses the spare file.
+// writeViaSpareFile writes data to a preallocated file, and exchanges that with the file at path. It returns false and no
+// error if another writer took the preallocated file first.
 func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush bool) (done bool, err error) {
 	f, err := os.OpenFile(spare, os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -185,8 +187,8 @@ func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush 
 	return err == nil, err
 }
 
-// Recycle removes the file at path. If a spare file is missing, it renames the file into the spare directory in its place,
-// so that a new file can still be written on a full disk.
+// Recycle removes the file at path. If some of the disk space that Provide reserved has been used up, the file is moved into
+// that reserve instead of being deleted. Its blocks can then hold a new file when the disk is full.
 func Recycle(path string) error {
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		entries, ok := readSpareDir(filepath.Join(dir, SpareDir))
@@ -204,7 +206,7 @@ func Recycle(path string) error {
 	return os.Remove(path)
 }
 
-// MkdirAll is like os.MkdirAll, but on a full disk it removes spare files to free space for the directories.
+// MkdirAll is like os.MkdirAll. If the disk is full, it frees some of the space that Provide has reserved, and tries again.
 func MkdirAll(dir string, mode fs.FileMode) error {
 	for {
 		if err := os.MkdirAll(dir, mode); !isOutOfSpace(err) || !removeSmallestSpareFile(dir) {
@@ -213,8 +215,8 @@ func MkdirAll(dir string, mode fs.FileMode) error {
 	}
 }
 
-// removeSmallestSpareFile removes the smallest spare file that belongs to a directory above path. It
-// reports false if there is none.
+// removeSmallestSpareFile frees some reserved disk space. It searches upwards from path for preallocated files, and removes
+// the smallest. It returns false if there is none.
 func removeSmallestSpareFile(path string) bool {
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		for _, spare := range spareFilesThatFit(filepath.Join(dir, SpareDir), 0) {

@@ -29,9 +29,9 @@ func (e *LaterFormatError) Error() string {
 	return fmt.Sprintf("format %d was written by a later release, this release reads up to format %d; install the later release again", e.Format, e.Known)
 }
 
-// headerForm matches the header "_format/N":CHECKSUM, which is the first member of an encoded JSON object. N is the format
-// number, and the checksum covers N and the rest of the object. The header has this shape so that code that does not know it
-// can still decode the object: as a struct, or as a map from names or copy ids to numbers.
+// headerForm matches the header "_format/N":CHECKSUM, the first member of an encoded JSON object. N is the format number.
+// The checksum covers N and the rest of the object. The header deliberately looks like an ordinary entry such as "web/2":7.
+// So code that is unaware of it can still decode the object, even into a map from copy ids to numbers.
 var headerForm = lazyregexp.New(`^\{"_format/([0-9]{1,9})":([0-9]{1,10})([,}])`)
 
 // Marshal encodes v as JSON. An object gets a header with the format number and a checksum. A list cannot have a header, so
@@ -57,15 +57,15 @@ func Marshal(format int, v any) ([]byte, error) {
 	return fmt.Appendf(nil, `{"_format/%s":%d%s`, number, checksum(number, rest), rest), nil
 }
 
-// checksum returns the CRC-32C of the format number and the rest of an object. It never returns 0, because some readers
-// decode the header as a map entry and reject that value.
+// checksum returns the CRC-32C of the format number and the rest of a JSON object. It never returns 0. Some readers decode
+// the whole object, checksum included, into a map of numbers, and reject zero values.
 func checksum(formatNumber string, rest []byte) uint32 {
 	sum := crc32.Update(0, crc32.MakeTable(crc32.Castagnoli), []byte(formatNumber))
 	return max(1, crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), rest))
 }
 
-// Unmarshal decodes the output of Marshal into v. The argument known is the highest format number that the caller can read.
-// JSON without a header is of format 1. On an error, which is ErrDamaged or a LaterFormatError, v is unchanged.
+// Unmarshal decodes the output of Marshal into v. It returns a LaterFormatError if the format number is above maxFormat, and
+// ErrDamaged if the data is corrupt. In both cases v is unchanged. JSON without a header has format 1.
 func Unmarshal[T any](data []byte, known int, v *T) error {
 	if m := headerForm().FindSubmatchIndex(data); m != nil {
 		number, rest := string(data[m[2]:m[3]]), data[m[6]:]
@@ -88,8 +88,7 @@ func Unmarshal[T any](data []byte, known int, v *T) error {
 	return nil
 }
 
-// Read decodes the file at path into v. The argument known is the highest format number that the caller can read. If there
-// is no such file, v is unchanged.
+// Read decodes the file at path into v, as Unmarshal does. If there is no such file, v is unchanged.
 func Read[T any](path string, known int, v *T) error {
 	data, err := os.ReadFile(path)
 	switch {
@@ -106,8 +105,8 @@ func Read[T any](path string, known int, v *T) error {
 	return nil
 }
 
-// ReadOrSetAside is like Read, for a file that the caller can do without. It moves a damaged file aside, leaves v unchanged,
-// and logs one line. The last argument is text for that line, and states the consequence of losing the file.
+// ReadOrSetAside is like Read, for a file that the caller can do without. If the file is damaged, it is moved aside and v is
+// unchanged. The log message includes the given consequence of losing the file.
 func ReadOrSetAside[T any](path string, known int, v *T, log *slog.Logger, then string) error {
 	err := Read(path, known, v)
 	if !errors.Is(err, ErrDamaged) {
@@ -116,8 +115,8 @@ func ReadOrSetAside[T any](path string, known int, v *T, log *slog.Logger, then 
 	return SetAside(path, err, log, then)
 }
 
-// SetAside renames a damaged file by appending DamagedSuffix, replacing an earlier such file, and logs one line with the
-// cause. The last argument is text for that line, and states the consequence of losing the file.
+// SetAside renames a damaged file by appending DamagedSuffix, replacing an earlier such file. It logs the cause, and the
+// given consequence of losing the file.
 func SetAside(path string, cause error, log *slog.Logger, then string) error {
 	if err := os.Rename(path, path+DamagedSuffix); err != nil {
 		return fmt.Errorf("%w; move it aside: %w", cause, err)

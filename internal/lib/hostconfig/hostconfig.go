@@ -1,4 +1,5 @@
-// Package hostconfig validates the host settings that can be written both in agent.hcl and in a declared host block.
+// Package hostconfig validates host settings. A user can write them in two places: locally in agent.hcl, or in a `host`
+// block that is applied to the mesh.
 package hostconfig
 
 import (
@@ -123,15 +124,15 @@ func HTTPPort(addr string) (int, error) {
 	return int(at.Port()), nil
 }
 
-// Source says where a host's settings may come from: agent.hcl, and perhaps host blocks. The zero value means agent.hcl
-// alone.
+// Source describes where a host takes its settings from. It always reads its local agent.hcl. It may also accept `host`
+// blocks that are applied to the mesh; with the zero value it does not.
 type Source struct {
-	Blocks bool     // host blocks may configure this host (allow_host_blocks)
+	Blocks bool     // whether allow_host_blocks is set, so that the host can be configured remotely
 	Own    []string // the keys that agent.hcl sets
 }
 
-// Advice returns instructions for a user on how to set a configuration key on this host. The value is HCL text. The argument
-// block is the label of the suggested host block: a host's name, or "*".
+// Advice returns instructions for a user on how to set a configuration key on this host. The value is HCL text. If the
+// instructions suggest a `host` block, it is labelled with hostLabel: a host's name, or "*".
 func (s Source) Advice(block, key, value string) string {
 	line := key + " = " + value
 	edit := "write " + line + " into the host's /etc/ganglion/agent.hcl, and restart its agent"

@@ -3,12 +3,13 @@ package idle
 import "time"
 
 const (
-	// burst is how much CPU time the process may use with GOMAXPROCS=1 before its load is sampled ahead of schedule.
+	// burst detects sudden work while GOMAXPROCS is 1. As soon as the process has used this much CPU time, its load is
+	// checked again.
 	burst = 10 * time.Millisecond
 	// sampleEvery is the usual time between two samples.
 	sampleEvery = 5 * time.Second
 
-	busyFrom  = 0.1  // the process is busy if it uses at least this fraction of a core during a burst
+	busyFrom  = 0.1  // CPU use, as a fraction of one core, from which the process counts as busy
 	idleBelow = 0.02 // the process is idle if it uses less than this fraction of a core between samples
 )
 

@@ -86,7 +86,7 @@ func (n *Watcher) Read() ([]Event, error) {
 	return parseEvents(n.buf[:k])
 }
 
-// Wait blocks until events are queued, but does not consume them: call Watcher.More for that. It fails after Close.
+// Wait blocks until events are queued, but does not consume them: call Watcher.ReadQueued for that. It fails after Close.
 func (n *Watcher) Wait() error {
 	raw, err := n.f.SyscallConn()
 	if err != nil {

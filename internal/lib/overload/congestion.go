@@ -9,18 +9,19 @@ const (
 	// congestedFrom is the TLS handshake duration at which the slowdown factor becomes 2. Each doubling of the duration
 	// doubles the factor again.
 	congestedFrom = time.Second
-	// maxCongestion is the highest slowdown that other hosts can cause.
+	// maxCongestion is the highest factor by which the agent stretches its intervals and timeouts when other hosts are
+	// overloaded.
 	maxCongestion = 8
-	// congestionHalfLife is the time after which the slowdown from congestion halves. It covers the pause between two
-	// retries.
+	// congestionHalfLife controls how fast stretched intervals and timeouts return to normal: their multiplier halves after
+	// this time. It is long enough that the next retry still gets the longer timeout.
 	congestionHalfLife = 10 * time.Second
 	// shortTerm is the shortest normal time between two leader elections. An election that follows sooner counts as
 	// congestion.
 	shortTerm = 30 * time.Second
 )
 
-// congestion tracks the slowdown factor caused by slow other hosts. The host's own timers cannot show this: where hosts
-// share CPUs, a lightly loaded host's timers fire on time even while the voters starve.
+// congestion tracks how much to stretch intervals and timeouts because other hosts are overloaded. Local timer delays cannot
+// show this. Even where hosts share CPUs, a lightly loaded host's timers fire on time while the voters starve.
 type congestion struct {
 	mu      sync.Mutex
 	factor  int
@@ -28,14 +29,16 @@ type congestion struct {
 	elected time.Time // when this host learned of the latest leader
 }
 
-// recordHandshake records the duration of a TLS handshake that ended at now. It reports whether the slowdown has risen.
+// recordHandshake records the duration of a TLS handshake that has just ended. A slow handshake is a sign of overload. It
+// reports whether intervals and timeouts must now be stretched further.
 func (c *congestion) recordHandshake(took time.Duration, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.raiseSlowdownTo(slowdownFor(took, congestedFrom, maxCongestion), now)
 }
 
-// recordElection records that a new leader became known at now. It reports whether the slowdown has risen.
+// recordElection records a change of leader. Two changes in quick succession are a sign that the voters are overloaded. It
+// reports whether intervals and timeouts must now be stretched further.
 func (c *congestion) recordElection(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

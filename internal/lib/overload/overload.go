@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// MaxSlowdown is the highest slowdown.
+// MaxSlowdown is the highest factor by which an overloaded agent stretches its intervals and timeouts.
 const MaxSlowdown = 16
 
 const (
@@ -22,11 +22,10 @@ const (
 	lateFrom = 50 * time.Millisecond
 	// window is the number of recent samples of timer delay. Their median is used, so that a single pause has no effect.
 	window = 5
-	// recoverAfter is how long timer delays must stay too small for the current slowdown factor before that factor is
-	// halved.
+	// recoverAfter is how long the overload must have eased before the multiplier for intervals and timeouts is halved.
 	recoverAfter = 5 * time.Second
-	// punctual is the delay below which a timer counts as on time. If all recent samples are on time, no backlog is left,
-	// and the slowdown factor halves with every sample.
+	// punctual is the delay below which a timer counts as on time. If all recent timers were on time, the overload is over,
+	// and recovery does not wait for recoverAfter.
 	punctual = lateFrom / 5
 
 	calmSampleInterval = 2 * time.Second
@@ -43,15 +42,18 @@ type Meter struct {
 // two up to MaxSlowdown.
 func (m *Meter) Slowdown() int { return max(m.Own(), m.congestion.slowdown(time.Now())) }
 
-// Own returns the slowdown that follows from the lateness of this process's own timers.
+// Own returns the multiplier for intervals and timeouts, considering only this process's lack of CPU time. That is measured
+// by how late its timers fire.
 func (m *Meter) Own() int { return 1 + int(m.ownMinusOne.Load()) }
 
-// Handshake records the duration of a TLS handshake, and reports whether the slowdown from congestion has risen.
+// Handshake records the duration of a TLS handshake. A slow one is a sign that other hosts are overloaded. It reports
+// whether the estimate of their overload has risen.
 func (m *Meter) Handshake(took time.Duration) bool {
 	return m.congestion.recordHandshake(took, time.Now())
 }
 
-// Election records a change of the leader, and reports whether the slowdown from congestion has risen.
+// Election records a change of leader. Frequent changes are a sign that the voters are overloaded. It reports whether the
+// estimate of their overload has risen.
 func (m *Meter) Election() bool { return m.congestion.recordElection(time.Now()) }
 
 // Run measures how late timers fire, until ctx ends. It calls the callback whenever the result of Meter.Own changes.
@@ -76,15 +78,16 @@ func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
 	}
 }
 
-// slowdownGovernor turns samples of lateness into a slowdown. It is pure.
+// slowdownGovernor computes how much to stretch intervals and timeouts, based on how late timers fire. It has no side
+// effects.
 type slowdownGovernor struct {
 	slowdown   int
 	samples    [window]time.Duration // recent timer delays, the newest first
-	lastNeeded time.Time             // when the delays last justified the slowdown factor, or it was last halved
+	lastNeeded time.Time             // when the slowdown factor last changed, or was last found to be still needed
 }
 
-// step records one sample of lateness, and returns the time until the next. The slowdown rises at once and falls in
-// steps, because the full load would otherwise return before the backlog is gone.
+// step records how late one timer fired, and returns the time until the next measurement. The slowdown factor rises at once,
+// but falls only by halves. Otherwise the agent would resume its normal pace before it has caught up.
 func (g *slowdownGovernor) step(late time.Duration, now time.Time) time.Duration {
 	copy(g.samples[1:], g.samples[:])
 	g.samples[0] = late

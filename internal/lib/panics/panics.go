@@ -1,5 +1,6 @@
-// Package panics turns a panic into an error. The agent uses it where it works on stored or
-// repeated input: a crash there would come again after each restart, often on all hosts (S14).
+// Package panics turns a panic into an error. The agent wraps code that processes stored or repeated input in it. Otherwise
+// one bad input would crash the agent again after each restart, often on all hosts. This is the protection against crash
+// loops (S14).
 package panics
 
 import (
@@ -68,8 +69,8 @@ func newError(value any) *Error {
 	return e
 }
 
-// Guard catches the panics of an agent's components ("parts"), and reports them. It is safe for concurrent use. A nil
-// Guard catches panics without reporting them.
+// Guard catches the panics of an agent's components, and reports them. It is safe for concurrent use. A nil Guard catches
+// panics without reporting them.
 type Guard struct {
 	Logger *slog.Logger
 	// Note shows text among the host's status notes, under key. An empty text clears that key's note.
@@ -82,8 +83,8 @@ type Guard struct {
 	noted map[string]string // the current status note of each component, by its name
 }
 
-// Do runs f, and returns its panic as an error, which it also passes to Report. The argument part names the calling
-// component, and input is the data that f works on, for the Inject hook.
+// Do runs f on behalf of the named component. If f panics, Do reports the panic and returns it as an error. The input is the
+// data that f processes; only the Inject test hook uses it.
 func (g *Guard) Do(part string, input any, f func()) error {
 	err := Catch(func() {
 		if g != nil && g.Inject != nil {

@@ -1,4 +1,4 @@
-// Package pid1 connects to systemd as PID 1.
+// Package pid1 is a D-Bus client for the host's systemd, the process with PID 1.
 package pid1
 
 import (
@@ -38,8 +38,8 @@ type Conn struct {
 	// Signals delivers the signals of PID 1 in order. The caller must receive them, or they
 	// pile up in memory.
 	Signals <-chan *dbus.Signal
-	// Line is the D-Bus handler that feeds the Signals channel. A caller may deliver a signal of its own to it, which is
-	// then queued behind all earlier ones.
+	// Line is the queue that feeds the Signals channel. A caller may insert a synthetic signal here, which arrives after all
+	// signals received so far.
 	Line dbus.SignalHandler
 }
 

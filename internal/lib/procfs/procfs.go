@@ -104,7 +104,7 @@ func Unescape(s string) string {
 
 func isOctalDigit(c byte) bool { return c >= '0' && c <= '7' }
 
-// Groups is /proc/PID/cgroup: the paths of the groups that a process is in.
+// Groups holds the paths of the cgroups that a process belongs to, as listed in /proc/PID/cgroup.
 type Groups struct {
 	v2 string
 	v1 map[string]string // cgroup v1 paths, keyed by controller

@@ -46,7 +46,7 @@ func WithPrefix[T any](t Tree[T], prefix []byte) iter.Seq[T] {
 	}
 }
 
-// From returns the values whose keys are at least lowest, in the order of their keys.
+// From returns the values in the order of their keys, skipping all keys below minKey.
 func From[T any](t Tree[T], lowest []byte) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		t.untyped.walkFrom(lowest, func(stored any) (stop bool) { return !yield(stored.(T)) })

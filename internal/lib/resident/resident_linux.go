@@ -24,8 +24,8 @@ func UnmapProgram() {
 
 type mapping struct{ from, to uint64 }
 
-// unmodifiedFileMappings returns the read-only mappings of a file that no linker or debugger has written
-// to. Mappings of other files are left out, because their addresses may be in other use by now.
+// unmodifiedFileMappings returns the read-only mappings of a file that no linker or debugger has written to. It ignores
+// other files, because they can be unmapped at any time and their addresses reused.
 func unmodifiedFileMappings(smaps, file string) (clean []mapping) {
 	var m mapping // the mapping that the next lines describe; zero if writable or of another file
 	for line := range strings.Lines(smaps) {

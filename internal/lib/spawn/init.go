@@ -22,7 +22,8 @@ const InitName = "ganglion-init"
 // initSize bounds the length of initCode.
 const initSize = 320
 
-// The file descriptors of an init's executable and of its signalfd. initCode hard-codes initSignals.
+// Fixed file descriptor numbers in a container's init process: one for its executable, and one for its signalfd. The
+// assembly code of the init process depends on the signalfd's number.
 const initProgram, initSignals = 3, 4
 
 // initFile caches the in-memory executable that all inits started by this process share.
@@ -93,9 +94,9 @@ func buildInitELF() []byte {
 	return b
 }
 
-// AddInit appends the system calls that turn a child started with Attr.NewPID into the init of its PID namespace. They close
-// all descriptors but the standard streams, run the script prepare, and execute a minimal init program that fits in one
-// page.
+// AddInit appends the system calls that turn a child into the init process of its PID namespace. The child must be started
+// with Attr.NewPID. It closes all descriptors but the standard streams, and runs the given setup script. Then it executes a
+// minimal init program that fits in one page.
 //
 // The init first waits for EOF on its standard input. By then the caller must have started the main process as PID 2 of the
 // namespace; that process is thus the caller's child, not the init's. The init reaps orphans, and forwards each signal from

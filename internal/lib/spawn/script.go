@@ -40,8 +40,8 @@ func (e *Error) Unwrap() error { return e.Errno }
 // Strings is a list of C strings that ends with a null pointer, as execve(2) takes it.
 type Strings []*byte
 
-// Add appends a system call. An argument is an integer, a string, Strings, a pointer or a slice. step describes the
-// call in errors.
+// Add appends a system call. An argument is an integer, a string, an array of C strings, a pointer or a slice. The
+// description identifies the call in error messages.
 func (s *Script) Add(step string, trap uintptr, args ...any) *Script {
 	c := call{trap: trap}
 	for i, arg := range args {
@@ -64,8 +64,8 @@ func (s *Script) Append(other *Script) {
 	s.keep, s.err = append(s.keep, other), cmp.Or(s.err, other.err)
 }
 
-// Strings converts list to C strings that Add takes as one argument, such as the argv of execve(2). If a string contains a
-// zero byte, running or starting the script fails with an error that names step.
+// Strings converts Go strings to an array of C strings, such as the argv of execve(2), for use as an argument to Add. If a
+// string contains a zero byte, the script later fails to run, with the description in its error message.
 func (s *Script) Strings(step string, list []string) Strings {
 	out, err := syscall.SlicePtrFromStrings(list)
 	s.recordArgError(step, err)

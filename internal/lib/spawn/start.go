@@ -41,8 +41,8 @@ type child struct {
 	withoutClone3 bool // use clone(2), not clone3(2)
 }
 
-// newChild returns a child that runs two scripts in order: first, then s. If a system call fails, the child jumps to the
-// call at index onFailure, where it runs the cleanup script last and exits.
+// newChild prepares a child process that runs the setup script and then the main script. If a system call fails, the child
+// runs the cleanup script and exits. The returned index is where the cleanup begins in the combined list of calls.
 func newChild(first, s, last *Script) (c *child, onFailure int) {
 	c = &child{pidfd: -1}
 	c.script.Append(first)
@@ -165,5 +165,6 @@ func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
 	return c.script.errorOf(&c.failure)
 }
 
-// siblingMemory keeps the memory of processes from StartSibling alive, since they may read it until this process has ended.
+// siblingMemory keeps the scripts run by StartSibling from being garbage collected. The new process shares the caller's
+// memory. If its script fails, it keeps using that memory until the caller exits.
 var siblingMemory []*child

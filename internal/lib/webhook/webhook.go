@@ -1,4 +1,4 @@
-// Package webhook posts a message to an address, for reflexes and for notify.
+// Package webhook posts messages to HTTP endpoints. Reflex rules and alert notifications both use it.
 package webhook
 
 import (
@@ -128,7 +128,7 @@ func (send Sender) Post(ctx context.Context, address string, m Message) error {
 
 	// A 2xx response is a success, unless its body is the one by which healthchecks.io reports an unknown check.
 	succeeds := resp.StatusCode/100 == 2
-	if succeeds && resp.ContentLength != int64(len(unknownCheckBody)) { // do not read the body of any other 2xx response: it may never end
+	if succeeds && resp.ContentLength != int64(len(unknownCheckBody)) { // Success. Do not read the body, since the server might stream it for ever.
 		return nil
 	}
 

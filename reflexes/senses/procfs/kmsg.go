@@ -45,7 +45,7 @@ type Kill struct {
 	Name  []byte // the program's name; aliases the input, and may be empty
 	Group []byte // the control group's path; aliases the input, and may be empty
 	Memcg bool   // a cgroup ran out of memory, not the host
-	Done  bool   // the process was killed, and not only chosen
+	Done  bool   // the process has been killed; if false, the OOM killer has only selected it so far
 }
 
 // ParseKill parses a kernel message about an OOM kill. Kernels since 5.0 write two messages for each kill: the choice

@@ -17,17 +17,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syscallTable has a line for each system call: its name, and its number or "-" for each calling convention.
-// TestNumbersAreCurrent generates the file.
+// syscallTable has a line for each system call: its name, then its number in each system call ABI, or "-" if the ABI lacks
+// it. TestNumbersAreCurrent generates the file.
 //
 //go:embed numbers.txt
 var syscallTable string
 
-// convention is a calling convention for system calls. There are two per architecture, because a 64-bit kernel also runs
-// 32-bit programs.
+// syscallABI is one system call interface of the kernel, such as x86-64 or i386. There are two per architecture, because a
+// 64-bit kernel also runs 32-bit programs.
 type convention struct {
-	audit  uint32 // AUDIT_ARCH value that identifies the convention in struct seccomp_data
-	column int    // column of syscallTable that has the convention's system call numbers
+	audit  uint32 // AUDIT_ARCH_* value by which seccomp identifies this system call ABI
+	column int    // column of syscallTable with the system call numbers of this ABI
 }
 
 func conventions(arch string) []convention {
@@ -167,9 +167,9 @@ func compileSyscallRanges(rules []*profiles.Syscall, calls map[string]uint32) (s
 	return spans, nil
 }
 
-// compileRule compiles one rule of the profile. verdict is the rule's return instruction. If the rule has a condition, test
-// loads the argument and skips the verdict on a mismatch. Only the argument's low 32 bits are compared, because the kernel
-// ignores the high bits of all arguments that the profile tests.
+// compileRule compiles one rule of the profile to BPF. The verdict is the instruction that allows or fails the system call.
+// A rule with a condition on an argument also yields instructions that load the argument and skip the verdict on a mismatch.
+// They compare only the low 32 bits, because the kernel ignores the high bits of all arguments that the profile tests.
 func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, test []bpf.Instruction, err error) {
 	switch {
 	case r.Action == specs.ActAllow:

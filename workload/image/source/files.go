@@ -18,10 +18,10 @@ import (
 
 // Limits of an archive.
 const (
-	maxArchive = 64 << 30 // bytes of an archive that has to be copied to a temporary file
+	maxArchive = 64 << 30 // maximum size in bytes of an archive that is buffered in a temporary file
 	maxEntries = 20_000
 	maxName    = 512
-	maxLinks   = 8 // length of a chain of links
+	maxLinks   = 8 // maximum number of links followed to reach a file
 )
 
 // archive gives access to the files of a tar or of a directory.

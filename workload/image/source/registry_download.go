@@ -13,8 +13,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
-// stallTimeout is how long a download may receive no data. The data is being uploaded to the agent, which gives up after a
-// minute, so all tries together must take less than that.
+// stallTimeout is how long a layer download may receive no data before it is retried. The client streams each layer from the
+// registry straight to the agent, and the agent aborts after a minute without data. So all tries together must take less
+// than a minute.
 const stallTimeout = 15 * time.Second
 
 // blobDownload reads a blob, and resumes when the connection breaks or stalls.
@@ -30,7 +31,7 @@ type blobDownload struct {
 }
 
 func (r registry) blob(ctx context.Context, digest string) (io.ReadCloser, error) {
-	// The transport sets the scheme at which the registry has answered.
+	// The transport changes https to http if it has found that the registry speaks only plain HTTP.
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("https://%s/v2/%s/blobs/%s", r.repo.RegistryStr(), r.repo.RepositoryStr(), url.PathEscape(digest)), nil)
 	if err != nil {
 		return nil, err

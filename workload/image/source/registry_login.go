@@ -13,8 +13,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// findLogin returns docker's login for a repository, or else podman's. It reads podman's files itself, because the
-// library reads only the first file that exists, and does not know podman's keys.
+// findLogin returns the credentials for a repository from docker's configuration, or else from podman's. It parses podman's
+// auth files itself. The registry library would read only the first file that exists, and would miss entries for a
+// namespace, such as "quay.io/team".
 func findLogin(ctx context.Context, repo name.Repository) (authn.Authenticator, error) {
 	if auth, err := authn.Resolve(ctx, authn.DefaultKeychain, repo); err != nil || auth != authn.Anonymous {
 		return auth, err

@@ -71,8 +71,9 @@ func addSettingFlags(cmd *cobra.Command, file *string) {
 	}
 }
 
-// Release returns the hidden command release-units, which ends the throttles of systemd units and removes service
-// addresses. The removal script of the deb or rpm runs it after the agent has stopped.
+// Release returns the hidden command release-units, which cleans up the host when ganglion is uninstalled. It lifts the
+// resource limits that the agent put on systemd units, and removes the service addresses. The deb or rpm runs it after
+// stopping the agent.
 func Release(p Process) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
@@ -123,8 +124,9 @@ func agentConfig(p Process, cmd *cobra.Command, file string) (agent.Config, erro
 	return cfg, err
 }
 
-// parseTestLease parses the lease timers of singletons that a test asks for: hold, kill and grace, as in "1s,300ms,2s".
-// They are not a setting, because all hosts must agree on them, and short ones stop singletons needlessly on a busy host.
+// parseTestLease parses GANGLION_TEST_LEASE, with which tests shorten the leases of singleton apps. A value such as
+// "1s,300ms,2s" sets the fields Hold, Kill and Grace. This is deliberately not a user setting: all hosts must agree on it,
+// and short leases expire needlessly on a busy host.
 func parseTestLease(text string) (topology.Timers, error) {
 	var t topology.Timers
 	if text == "" {
@@ -277,7 +279,8 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	for {
 		err := runAgentOnce(ctx, cfg)
 		if (errors.Is(err, agent.ErrIdentity) || errors.Is(err, agent.ErrSettings)) && ctx.Err() == nil {
-			sdNotify(cfg.Logger, daemon.SdNotifyWatchdog) // feed the watchdog now: the restarted agent may end again before it does so
+			// Ping systemd's watchdog here. During a series of quick restarts, the regular ping would never be sent.
+			sdNotify(cfg.Logger, daemon.SdNotifyWatchdog)
 			continue
 		}
 		if !errors.Is(err, agent.ErrLeft) || ctx.Err() != nil {

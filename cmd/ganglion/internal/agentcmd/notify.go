@@ -56,9 +56,9 @@ func sdNotify(log *slog.Logger, state string) {
 	}
 }
 
-// watchdog checks that the agent makes progress: its socket answers, and so does its copy manager. The
-// leader, the network and the disk are not checked, because a restart would not repair them. On a hung
-// disk the agent has to stay: it cordons its host, and sends the traffic elsewhere.
+// watchdog is the liveness check behind systemd's watchdog. It tests that the agent's socket and its copy manager respond.
+// Problems with the leader, network or disk do not fail the check, because a restart would not fix them. If the disk hangs,
+// the running agent is even needed to cordon the host and divert its traffic.
 type watchdog struct {
 	socket  string
 	threads fs.FS // this process's threads, laid out like /proc/self/task

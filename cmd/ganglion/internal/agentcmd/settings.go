@@ -76,7 +76,7 @@ func findSetting(key string) (setting, bool) {
 	return knownSettings[i], true
 }
 
-// settingValue is the value of one setting. The field from says where it was set, for error messages.
+// settingValue is the value of one setting. For error messages, it also records which file, flag or variable set it.
 type settingValue struct {
 	text  string
 	on    bool
@@ -85,8 +85,8 @@ type settingValue struct {
 	from  string
 }
 
-// parseValue parses a setting as flags and environment variables write it. A list or a map may also be written in HCL, as
-// in the file.
+// parseValue parses a setting from the text of a flag or an environment variable. Lists and maps may be comma-separated, or
+// use the HCL syntax of the configuration file.
 func (s setting) parseValue(text, from string) (settingValue, error) {
 	text = unquoted(strings.TrimSuffix(text, "\r")) // some readers of environment files keep the quotes and the carriage return
 	if s.kind == kindMap && strings.HasPrefix(text, "{") || s.kind == kindList && strings.HasPrefix(text, "[") && strings.Contains(text, `"`) {
@@ -134,7 +134,7 @@ func unquoted(s string) string {
 // settingValues maps the keys of settings to their values.
 type settingValues map[string]settingValue
 
-// overriddenBy returns the values of v, with those in stronger added or replacing them.
+// overriddenBy merges two layers of settings into a new map. Where both have a key, the argument wins.
 func (v settingValues) overriddenBy(stronger settingValues) settingValues {
 	out := settingValues{}
 	for _, m := range []settingValues{v, stronger} {

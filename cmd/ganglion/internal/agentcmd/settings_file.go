@@ -26,8 +26,7 @@ const defaultConfig = "/etc/ganglion/agent.hcl"
 // maxConfig bounds the size of a configuration file.
 const maxConfig = 1 << 20
 
-// readConfigFile reads the settings in a configuration file. A missing file is an error only if the user chose the path,
-// which the parameter named indicates.
+// readConfigFile reads the settings in a configuration file. A missing file counts as empty, unless mustExist is set.
 func readConfigFile(path string, named bool) (settingValues, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) && !named {
@@ -130,7 +129,7 @@ func (s setting) parseHCL(text, from string) (settingValue, error) {
 			}
 		}
 	}
-	// The error does not quote the text, because the URLs in nats may hold passwords.
+	// Keep the value out of the error message. It may contain a password, for example in a NATS URL.
 	return settingValue{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", from, map[settingKind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
 }
 

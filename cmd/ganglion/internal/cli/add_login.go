@@ -51,12 +51,12 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 		res, err = l.exchangeToken(ctx)
 	}
 	if err != nil {
-		_, _ = admin.RevokeToken(ctx, token.ID) // the token is of no use to anybody else
+		_, _ = admin.RevokeToken(ctx, token.ID) // best effort: nobody else has seen the token, so a leftover is harmless
 		return err
 	}
 
-	// On a machine with an agent, make the new login the default. Commands would otherwise go to that agent, which is in no
-	// mesh.
+	// A local agent would normally receive this machine's commands, but it is not part of the new mesh. Make the new login
+	// the default, so that commands go to that mesh.
 	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.IsHost() {
 		err = l.store.SetDefault(res.Login)
 	}

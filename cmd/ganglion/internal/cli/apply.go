@@ -115,7 +115,8 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 
-	if err := dep.Push(ctx); err != nil { // push first, so that the plans below find the signatures that this apply brings
+	// Upload packages and signatures first. The dry runs below would otherwise reject the packages as unsigned.
+	if err := dep.Push(ctx); err != nil {
 		return err
 	}
 	if err := a.confirmSecretChanges(ctx, dep); err != nil {
@@ -145,8 +146,9 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	return a.awaitRollout(ctx, change, d.Intents)
 }
 
-// commitInSteps applies the deployment in three steps: the host blocks, the new apps of a pruned project, and then
-// everything. With --detach it does only the last step, because the first two involve waiting.
+// commitInSteps applies a deployment in a safe order. It first updates host settings. With --prune, it then starts new apps
+// while the old ones still run. Finally it commits the rest. --detach skips the first two steps, because they involve
+// waiting.
 func (a *applyCmd) commitInSteps(ctx context.Context, dep *client.Deployment) (*client.Change[api.ApplyResponse], error) {
 	if !a.detach {
 		if err := dep.ApplyHosts(ctx, a.timeout); err != nil {
@@ -211,8 +213,8 @@ func (a *applyCmd) confirmSecretChanges(ctx context.Context, dep *client.Deploym
 	return a.cli.confirm(a.yes || !a.cli.interactive || len(lines) == 0, "apply", "Change it?")
 }
 
-// confirmPruneOfData asks before apps with data are pruned. Without a terminal only apps with volumes need --yes, because
-// scripts written for the first release prune the other apps without it.
+// confirmPruneOfData asks for confirmation before --prune deletes apps that have data. Scripts must pass --yes instead. For
+// backward compatibility, they need it only if one of those apps declares a volume.
 func (a *applyCmd) confirmPruneOfData(ctx context.Context, dep *client.Deployment) error {
 	if !a.prune || a.yes {
 		return nil
@@ -365,8 +367,8 @@ func printFileDiffs(c *cli, p topology.PackageChange) {
 	}
 }
 
-// printStagedReflexes lists the reflexes that are rolled out in stages: to one host, to its zone, and then to all hosts.
-// calm is the time without trouble that each stage needs, or "".
+// printStagedReflexes lists the self-healing rules that are rolled out gradually: to one host, then its zone, then all
+// hosts. soakTime, if not empty, is how long each stage must run without problems.
 func printStagedReflexes(c *cli, rules []string, verb, calm string) {
 	for _, rule := range rules {
 		after := ""

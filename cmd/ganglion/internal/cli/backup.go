@@ -39,8 +39,8 @@ deleted apps. If a target cannot be read, the command lists the others and exits
 			q.Of = args[0]
 		}
 		list, err := c.mesh().Backups(cmd.Context(), q)
-		// Resolve the name as a Compose service only if it has no backups, so that a deleted app of that name takes
-		// precedence.
+		// The argument was first tried as an app name, because deleted apps can have backups too. If that found nothing, try
+		// it as a Compose service name.
 		if len(list.Backups) == 0 && q.Of != "" {
 			if t, unknown := c.findTarget(cmd.Context(), "backup list", q.Of); unknown == nil && t.String() != q.Of {
 				q.Of = t.String()

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// selectAppOrProject resolves the argument of backup now, backup restore or move. A project with one app also selects that
-// app.
+// selectAppOrProject resolves a command-line argument that names an app or a project. If a project has just one app, the
+// result identifies that app too.
 func (c *cli) selectAppOrProject(ctx context.Context, what, typed string) (selection, error) {
 	s, err := c.selectApps(ctx, what, typed)
 	if len(s.apps) == 1 {
@@ -165,8 +165,9 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 	return err
 }
 
-// repeatRestoreAdvice tells the user how to retry a failed restore with the same backups. If a dump is loaded into a running
-// app, the advice includes --at, because the newest backup may now be the safety backup of the data to be replaced.
+// repeatRestoreAdvice tells the user how to retry a failed restore with the same backups. Restoring into a running database
+// first backs up its current data, and a plain retry would pick that new backup. In that case the advice pins the time with
+// --at.
 func repeatRestoreAdvice(copies []api.RecoverResponse) string {
 	if !slices.ContainsFunc(copies, func(r api.RecoverResponse) bool { return r.Live }) {
 		return "run the command again"
@@ -175,9 +176,9 @@ func repeatRestoreAdvice(copies []api.RecoverResponse) string {
 	return "run the command again with --at " + newest.Taken.UTC().Format(time.RFC3339)
 }
 
-// chooseBackupSeries picks one of a copy's several series (separate histories) of backups, and returns that series' last backup.
-// At a terminal it asks the user. Otherwise it takes the default series, but returns an error if that series' only backup
-// may be empty.
+// chooseBackupSeries picks the backup to restore when a copy has several unrelated backup histories. At a terminal it asks
+// the user, and otherwise it takes the default. It refuses to guess if the default is the first backup since the copy
+// started over, because that backup may hold no data.
 func chooseBackupSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api.Backup, error) {
 	name := textfile.Escaped(last.Copy)
 	if !c.interactive || yes {

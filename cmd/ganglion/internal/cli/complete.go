@@ -96,8 +96,8 @@ func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) [
 		}
 	}
 
-	// Ask the leader first: gossip forgets a host that has been off for long, and that is the host that a user wants to
-	// remove.
+	// Prefer the leader's list of hosts to the local gossip list. Gossip forgets long-dead hosts, but users need their names
+	// for ganglion remove.
 	if kinds&hostNames != 0 {
 		for _, h := range firstSuccessfulRead(ctx, c, c.mesh().Hosts, c.mesh().Local().Hosts) {
 			found = append(found, h.Name)

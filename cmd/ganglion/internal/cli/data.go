@@ -104,7 +104,8 @@ func bytesText(n int64) string {
 	return fmt.Sprintf("%.3g %s", size, unit)
 }
 
-// findAppData returns the app data on all hosts for which include returns true. It is best effort and returns nil on errors.
+// findAppData lists the app data stored across all hosts, keeping the entries that pass the filter. It is best effort, and
+// returns nil on errors.
 func findAppData(ctx context.Context, c *cli, include func(topology.AppData) bool) (out []topology.AppData) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

@@ -119,7 +119,8 @@ func appOfEvent(e client.Event) string {
 	return appOfReflexEvent(e)
 }
 
-// appOfReflexEvent returns the app that declares the reflex of an event, or "" if there is none.
+// appOfReflexEvent returns the app named in an event's payload, or "". For an event from a self-healing rule, that is the
+// app whose spec contains the rule.
 func appOfReflexEvent(e client.Event) string {
 	var data struct{ App string }
 	_ = json.Unmarshal(e.Data, &data) // invalid data has no app

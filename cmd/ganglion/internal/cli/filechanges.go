@@ -30,8 +30,9 @@ func fileChange(app string, f intent.FieldChange, packages []topology.PackageCha
 	return "", p, false
 }
 
-// noteFilesKeptInVolume adds a note to the files that were removed from the source of a keep_first volume, because they stay in
-// the volume. It modifies packages and returns it.
+// noteFilesKeptInVolume annotates a diff where a file deletion may have no effect. With keep_first, a volume retains its
+// initial files even if they are deleted from the local directory that seeded it. The diffs are modified in place and
+// returned.
 func noteFilesKeptInVolume(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
 	for _, p := range packages {
 		name := strings.TrimSuffix(strings.TrimPrefix(p.Field, "volumes."), ".source")

@@ -97,8 +97,8 @@ func thawCommand(c *cli) *cobra.Command {
 // thawTimeout is how long the connected host may take to learn that a freeze has ended.
 const thawTimeout = 15 * time.Second
 
-// awaitThaw waits until the connected host has learned that the freeze has ended, so that the next command does not see
-// it.
+// awaitThaw waits until the connected host knows that automatic actions have resumed. Otherwise the user's next command
+// could still show the mesh as frozen.
 func awaitThaw(ctx context.Context, c *cli, epoch uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, thawTimeout)
 	defer cancel()

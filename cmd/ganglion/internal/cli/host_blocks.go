@@ -28,8 +28,8 @@ func deleteHostBlock(ctx context.Context, c *cli, name string, yes, detach bool,
 	return err
 }
 
-// printHostBlockStatus prints a line if a host has not applied its host blocks yet. With wide it also prints which
-// settings come from host blocks and which from agent.hcl.
+// printHostBlockStatus prints a line if a host has not yet applied its centrally declared settings. Wide output also lists
+// which settings are declared centrally, and which come from the host's agent.hcl.
 func printHostBlockStatus(c *cli, h api.Host, wide bool) {
 	s := h.Settings
 	if s != nil && s.Waits != "" {

@@ -22,7 +22,8 @@ func (c *cli) printNoLeaderWarning(l *api.Leaderless) {
 	}
 }
 
-// printLocalReflexTroubles prints the troubles of this host's reflexes. It is used when there is no leader to report them.
+// printLocalReflexTroubles prints the problems that this host's self-healing rules have reported. It is used when there is
+// no leader to ask.
 func (c *cli) printLocalReflexTroubles(ctx context.Context) {
 	hosts, _ := c.mesh().Stale().Hosts(ctx) // ignore the error: the status output is useful even without the hosts
 	c.printTroubles(c.errs, c.errIsTerminal, health.OfReflexes(hosts, time.Now()), health.Warning)

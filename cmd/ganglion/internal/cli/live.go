@@ -74,7 +74,8 @@ func liveListCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// liveState returns the state of a live program in one word, and the most urgent reason why its output is held back.
+// liveState summarizes the status of a user-written controller as "paused", "held", "waiting" or "steady". If its changes
+// are blocked or delayed, it also returns the most urgent reason.
 func liveState(st api.LiveStatus) (state, why string) {
 	switch i := slices.IndexFunc(st.Holds, topology.Hold.Trouble); {
 	case st.Paused:
@@ -122,7 +123,7 @@ JSON. "last" is the latest run, even if it has changed nothing.`,
 	return cmd
 }
 
-// maxReadsShown is how many of the values that a live program reads are listed in its summary.
+// maxReadsShown limits how many of a controller's inputs "ganglion live show" lists.
 const maxReadsShown = 8
 
 func printLiveStatus(c *cli, st api.LiveStatus, wide bool) {
@@ -175,8 +176,8 @@ func printLiveHolds(c *cli, holds []topology.Hold) {
 	}
 }
 
-// printLiveWarnings warns about gaps in the sandbox of a live program, and about the expiry of the token whose rights it
-// has.
+// printLiveWarnings warns if a user-written controller is not fully sandboxed. It also warns if the controller runs under an
+// access token that will expire.
 func printLiveWarnings(c *cli, st api.LiveStatus) {
 	if len(st.Unenforced) > 0 {
 		printWarnings(c, "the isolation of "+st.Set+" on the leader lacks: "+textfile.OneLine(strings.Join(st.Unenforced, "; "))+". An agent that runs as root on amd64 or arm64 gives it all")
@@ -186,7 +187,7 @@ func printLiveWarnings(c *cli, st api.LiveStatus) {
 	}
 }
 
-// printDecisions prints the changes that a live program has made since the decision with the given index.
+// printDecisions prints the changes that a user-written controller has committed after the given index.
 func printDecisions(c *cli, st api.LiveStatus, after uint64) {
 	for _, d := range st.Decisions {
 		for _, change := range d.Changes {
@@ -272,8 +273,8 @@ Exit code: 0 the output is the same, 2 it differs, 1 error.`,
 	return cmd
 }
 
-// replayLiveRun returns a recorded run of a live program, and the result of running the current program, or the one at a
-// given path, on the same input. args are the arguments of live replay.
+// replayLiveRun reruns a user-written controller on the input of a past run, and returns both runs. The arguments are SET
+// DECISION [PATH]. PATH names a local program to run instead of the deployed one.
 func replayLiveRun(ctx context.Context, live client.Live, args []string) (was, now api.LiveRun, err error) {
 	if was, err = live.Run(ctx, args[0], args[1]); err != nil {
 		return was, now, err

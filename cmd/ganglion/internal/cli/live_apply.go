@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// liveSetName returns the name of the set of apps that a live program controls: the value of --set, or else the last element
-// of the program's path.
+// liveSetName returns the name under which --live deploys a controller and its apps. That is the value of --set, or else the
+// last element of the controller's path.
 func liveSetName(what, set, path string, prune bool) (string, error) {
 	if prune {
 		return "", usagef("%s: --live needs no --prune: a live program always declares its whole set", what)
@@ -30,7 +30,8 @@ func liveSetName(what, set, path string, prune bool) (string, error) {
 	return set, nil
 }
 
-// runLive carries out apply --live: it builds and declares a live program, and waits for its apps.
+// runLive implements "apply --live". It builds and deploys a user-written controller, and waits for the apps that it
+// creates.
 func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	c := a.cli
 	set, err := liveSetName("apply", a.source.Set, path, a.prune)
@@ -91,7 +92,7 @@ func parsePlanTime(at string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// showLivePlan carries out plan --live: it dry-runs a live program, and prints the changes.
+// showLivePlan implements "plan --live". It dry-runs a user-written controller, and prints the changes that it would make.
 func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from, at string, f *outputFormat) error {
 	switch {
 	case len(args) == 0:

@@ -138,8 +138,8 @@ func parseLoginAddr(host string) (string, error) {
 	return addr, nil
 }
 
-// prepareLogin checks the arguments and chooses the directory for the credentials, before a use of the token is spent. storeDir
-// is the directory of the login store.
+// prepareLogin validates the arguments and chooses a directory for the credentials. It runs before the mesh is contacted, so
+// that a mistake does not waste a single-use token.
 func (l *loginCmd) prepareLogin(token, name, dir, storeDir string) (err error) {
 	if l.token, err = trust.ParseToken(token); err != nil {
 		return err

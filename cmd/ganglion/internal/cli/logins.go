@@ -79,7 +79,7 @@ func loginTable(lines []loginListEntry, wide bool) *table {
 	return t
 }
 
-// defaultAgentText returns a sentence that says which agent commands call when they have no --login.
+// defaultAgentText returns a sentence that tells the user where requests go if --login is not given.
 func (c *cli) defaultAgentText() string {
 	switch t, err := credentials.Choose(c.getenv, "", "", credentials.IsHost()); {
 	case err != nil:

@@ -155,7 +155,7 @@ func (v *logsCmd) listCopies(ctx context.Context) ([]topology.CopyStatus, error)
 		}
 	}
 	if !v.local {
-		return nil, nil // a host may have the output of a copy that is gone
+		return nil, nil // not an error: the logs of a removed copy may still exist on its host
 	}
 	return nil, api.Errorf(api.CodeNotFound, "find copy %s: app %s has no such copy (ganglion status %s)", v.target, v.target.app, v.target.app)
 }

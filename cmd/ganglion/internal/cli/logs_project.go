@@ -54,7 +54,8 @@ func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query c
 			}
 		}
 
-		// Merge by time: always yield the oldest of the next chunks of all streams. Followed apps share one stream.
+		// Merge the apps' logs by timestamp, always yielding the oldest pending chunk. With --follow all apps write to a
+		// single channel, so chunks pass through in order of arrival.
 		heads := []*item{next(0)}
 		for i := 1; i < len(apps) && !query.Follow; i++ {
 			heads = append(heads, next(i))

@@ -60,8 +60,8 @@ func nameHint(name string) string {
 	return ""
 }
 
-// flagAlternativeHint returns advice for an unknown flag whose purpose the command serves in another way, or "". words are the
-// arguments that are not flags.
+// flagAlternativeHint suggests what to type instead of an unknown flag, such as "ganglion scale" for --replicas. It returns
+// "" if it has no suggestion.
 func flagAlternativeHint(cmd *cobra.Command, flag string, words []string) string {
 	command := cmd.Name()
 	switch {

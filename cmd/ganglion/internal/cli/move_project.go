@@ -38,9 +38,9 @@ func (m *moveCmd) runProject(ctx context.Context, project, host string) error {
 	return m.printProjectMoved(project, host, begun)
 }
 
-// copiesToMove returns the copies of a project that have data and must move, one for each group of apps that move
-// together. With --from-mirror, these are the copies whose home host does not answer. Apps with peers are left out, so
-// that their copies stay on different hosts.
+// copiesToMove returns the project's stateful copies that need moving. Apps that must share a host move together, so one
+// copy stands for them all. With --from-mirror, it returns only mirrored copies whose host is down. Self-replicating apps
+// (peers = true) are skipped, so that their copies stay on different hosts.
 func (m *moveCmd) copiesToMove(ctx context.Context, project, to string) (copies []string, _ error) {
 	apps, err := m.cli.mesh().Apps(ctx)
 	if err != nil {
@@ -51,7 +51,7 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, to string) (copies 
 		return nil, err
 	}
 
-	var taken []string // apps whose group is already covered
+	var taken []string // apps that will move along with a copy that is already listed
 	for _, st := range apps {
 		for _, d := range st.Data {
 			answers := slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == d.Host && h.Status == "alive" && h.Reporting })

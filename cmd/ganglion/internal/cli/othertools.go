@@ -15,8 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// foreignCommandHints maps commands of other tools (Docker, Kubernetes, Nomad) to hints at their ganglion equivalents. A
-// read-only command with the same meaning is an alias of the ganglion command instead.
+// foreignCommandHints maps commands of Docker, Kubernetes and Nomad to hints about their ganglion equivalents. Harmless
+// synonyms such as "nodes" are not listed here, because they work as real aliases.
 var foreignCommandHints = map[string]func(words []string) string{
 	"up":     func(w []string) string { return applyHint(w) + " --start" },
 	"deploy": applyHint,
@@ -138,8 +138,8 @@ func listHint(words []string) string {
 // kubernetesKinds are the resource kinds that users of kubectl type before a name, as in "pod web" or "pod/web".
 var kubernetesKinds = []string{"app", "apps", "pod", "pods", "po", "deployment", "deployments", "deploy", "service", "services", "svc", "job", "jobs", "node", "all"}
 
-// suggestCommand returns a ganglion command line with the arguments that the user typed, for use in a hint. If the user
-// typed none, it shows placeholder.
+// suggestCommand builds a ganglion command line for a hint, reusing the arguments that the user typed. If there are none, it
+// uses the given placeholder, such as "APP".
 func suggestCommand(command, placeholder string, words []string) string {
 	var typed []string
 	for i, w := range words {

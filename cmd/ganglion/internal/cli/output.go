@@ -170,7 +170,7 @@ const (
 	dim    = "2"
 )
 
-// colour wraps s in an ANSI escape sequence, if on is true and NO_COLOR is not set.
+// colour wraps text in an ANSI colour code. It returns the text unchanged if colour is not enabled or NO_COLOR is set.
 func (c *cli) colour(on bool, code, s string) string {
 	if no, _ := c.env("NO_COLOR"); !on || no != "" || s == "" {
 		return s
@@ -195,8 +195,8 @@ func (c *cli) stateColourer(on bool) func(string) string {
 	}
 }
 
-// showProgress replaces the progress text on a terminal; "" clears it. It shows the first line of text and the indented
-// lines. Without a terminal it prints nothing.
+// showProgress replaces the progress message on the terminal, and "" clears it. Lines after the first are shown only if they
+// are indented, which marks them as details. Without a terminal it prints nothing.
 func (c *cli) showProgress(text string) {
 	c.stderrMu.Lock()
 	defer c.stderrMu.Unlock()
@@ -228,7 +228,7 @@ func (c *cli) showProgress(text string) {
 	}
 }
 
-// ageText formats the time from since to now in its two largest units, or as "-" if since is zero.
+// ageText formats the age of a timestamp, such as "3h12m". It returns "-" for the zero time.
 func ageText(since time.Time, now time.Time) string {
 	if since.IsZero() {
 		return "-"

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// printPreview prints a plan. If hosts is set, it adds the free capacity of the affected hosts; if all is set, that of
-// every host.
+// printPreview prints a plan. showCapacity adds the free capacity of the affected hosts, and allHosts adds that of every
+// host.
 func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 	printWarnings(c, p.Warnings...)
 	if len(p.Changes) > 0 || !hasPlacementChanges(p.Rest) && p.Held == "" {

@@ -94,7 +94,7 @@ func (a *controlCmd) runProject(ctx context.Context, project string) error {
 	return reportAllFailures(a.cli, failures)
 }
 
-// deleteProject asks once, and removes all intents of a project.
+// deleteProject deletes all apps and other objects of a project, after a single confirmation prompt.
 func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool, timeout time.Duration) error {
 	in, err := c.mesh().Declared(ctx, client.Selection{Set: project})
 	if err != nil {

@@ -106,8 +106,8 @@ func backUpBeforeDumpLoad(ctx context.Context, c *cli, app, restored string, yes
 	return nil
 }
 
-// planRecovery dry-runs the recovery of a copy, and prints its warnings. If the copy has several series of backups, it lets
-// the user or the default pick one, and repeats the dry run.
+// planRecovery dry-runs the recovery of a copy, and prints its warnings. If it is ambiguous which backup to restore, one is
+// chosen with chooseBackupSeries and the dry run is repeated.
 func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool) (api.RecoverResponse, error) {
 	req.DryRun = true
 	planned, err := c.mesh().Recover(ctx, t.String(), req)
@@ -128,7 +128,8 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 	return planRecovery(ctx, c, t, req, yes)
 }
 
-// recoverySourceText describes the mirror, backup or kept data that a recovery uses, with its age.
+// recoverySourceText says where the recovered data comes from, and how old it is. The source is a mirror, a backup, or old
+// volume data that a host has retained.
 func recoverySourceText(r api.RecoverResponse, now time.Time) string {
 	what := "the mirror on " + r.Holder
 	if k := r.Kept; k != nil {

@@ -14,8 +14,8 @@ import (
 
 // recoverFromLostHosts carries out recover --lost: it restores the quorum without the hosts that are gone for good.
 func recoverFromLostHosts(ctx context.Context, c *cli, lost []string, yes bool) error {
-	// Ignore addresses in the list. A suggested recover command contains one if the host did not know a voter's name. The
-	// recovery is then refused with a message that gives the name.
+	// Drop HOST:PORT entries. Users paste this command from a hint, which shows an address for any voter whose name it does
+	// not know. Without the entry, the agent refuses and tells the user which name to add.
 	lost = slices.DeleteFunc(strings.Fields(strings.Join(lost, " ")), func(name string) bool { return strings.Contains(name, ":") })
 	for _, name := range lost {
 		if err := checkName("recover", name); err != nil {
@@ -23,7 +23,8 @@ func recoverFromLostHosts(ctx context.Context, c *cli, lost []string, yes bool) 
 		}
 	}
 
-	if root := c.rootTransport(lost...); root != nil { // use ssh as root, because without a leader no host can verify an access token
+	// Prefer to reach the agent as root over ssh. Token authentication needs a leader, and the mesh has none.
+	if root := c.rootTransport(lost...); root != nil {
 		c.agent = api.New("http://agent", root, "through ssh")
 	}
 

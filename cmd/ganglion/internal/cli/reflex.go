@@ -285,8 +285,8 @@ suppressed actions with their reasons, and incidents that have ended.`,
 	return cmd
 }
 
-// deleteDeclaration asks for confirmation, and then calls remove to delete a reflex, a sense, a backup target or a notify
-// declaration.
+// deleteDeclaration deletes a named object other than an app, such as a backup target. It asks for confirmation first. The
+// callback makes the API request.
 func deleteDeclaration(ctx context.Context, c *cli, kind string, remove func(context.Context, string) error, name string, yes bool) error {
 	if err := checkName("delete "+kind, name); err != nil {
 		return err

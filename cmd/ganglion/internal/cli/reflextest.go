@@ -88,8 +88,8 @@ func (r *reflexTestCmd) run(ctx context.Context, what string) error {
 	return usageError(err)
 }
 
-// compileRules compiles the reflexes that a path declares, or else those of the mesh with that name. It also sets the
-// default of --tail.
+// compileRules compiles the reflex rules to test. The argument is either a path to their declarations, or the name of a rule
+// that is already deployed. It also sets the default of --tail.
 func (r *reflexTestCmd) compileRules(ctx context.Context, what string) (out []*reflexes.Rule, err error) {
 	judge, err := api.NewJudge()
 	if err != nil {
@@ -152,7 +152,7 @@ func (r *reflexTestCmd) fetchReflexesNamed(ctx context.Context, name string) (ou
 	return out, nil
 }
 
-// readStory returns the timeline of facts (story) to replay, from --story, --fact or --recorded.
+// readStory returns the timeline of sensor readings to replay, from --story, --fact or --recorded.
 func (r *reflexTestCmd) readStory(ctx context.Context) ([]reflexes.Moment, error) {
 	if r.recorded > 0 {
 		return r.readRecordedStory(ctx)
@@ -183,7 +183,7 @@ func (r *reflexTestCmd) readStory(ctx context.Context) ([]reflexes.Moment, error
 	return story, usageError(err)
 }
 
-// readRecordedStory builds a timeline of facts (story) from this host's recorded events.
+// readRecordedStory builds a timeline of sensor readings from this host's recorded events.
 func (r *reflexTestCmd) readRecordedStory(ctx context.Context) ([]reflexes.Moment, error) {
 	var list []events.Event
 	for e, err := range r.cli.mesh().Local().Events(ctx, client.EventOptions{Filter: "app.>", Since: r.recorded}) {
@@ -200,8 +200,8 @@ func (r *reflexTestCmd) readRecordedStory(ctx context.Context) ([]reflexes.Momen
 	return story, err
 }
 
-// storyFromEvents converts the events of copies into the timeline of facts that their host's reflexes saw. Time starts at
-// the first event.
+// storyFromEvents turns recorded starts, exits and health changes of copies into a timeline against which rules can be
+// tested. Time starts at the first event.
 func storyFromEvents(list []events.Event) ([]reflexes.Moment, error) {
 	var text strings.Builder
 	for _, e := range list {

@@ -120,8 +120,8 @@ func replaceClusterMembers(ctx context.Context, c *cli, removed string, agreed, 
 		return nil
 	}
 
-	// If a replacement fails, skip that cluster's other members, so that it does not get a second empty one. Other clusters
-	// are still repaired.
+	// After a failure, replace no more copies of the same app. Replacements start without data, and two such copies at once
+	// would endanger its quorum. Other apps are still repaired.
 	var failures []error
 	failedMember := map[string]string{} // for each app, the member whose replacement failed
 	for _, member := range members {
@@ -138,8 +138,8 @@ func replaceClusterMembers(ctx context.Context, c *cli, removed string, agreed, 
 	return errors.Join(failures...)
 }
 
-// removalPartNames maps the names in api.Removal.Proved and Unproved to the words that users see. Each name stands for
-// something that must be gone after a host is removed, such as its copies.
+// removalPartNames returns display labels for the things that must be gone after a host is removed, such as its copies and
+// files. The keys are the identifiers used in api.Removal.
 func removalPartNames() map[string]string {
 	return map[string]string{
 		"copies": "its copies", "files": "their directories", "peer": "its Raft membership", "identity": "its identity",

@@ -22,7 +22,7 @@ func quorumWarning(ctx context.Context, c *cli, host string) string {
 		return ""
 	}
 
-	apps, _ := c.mesh().Apps(ctx) // the apps only add the names of singletons to the text
+	apps, _ := c.mesh().Apps(ctx) // on error, the warning just omits the names of singleton apps
 	var singletons []string
 	for _, a := range apps {
 		if a.Kind == intent.KindSingleton {

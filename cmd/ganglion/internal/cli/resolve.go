@@ -34,8 +34,8 @@ func appsOfSet(all []api.SetApp, set string) (apps []string) {
 	return apps
 }
 
-// lookUpName resolves an argument against the list of all apps. Unless projects is set, it must name one app or copy. The
-// selection is empty if nothing has that name.
+// lookUpName resolves a command-line argument to an app or a copy. If allowProject is true, it may also resolve to a whole
+// project. The result is empty if nothing has that name.
 func lookUpName(all []api.SetApp, operation, typed string, projects bool) (selection, error) {
 	name, n := typed, ""
 	if i := strings.LastIndex(typed, "/"); i >= 0 && isNumber(typed[i+1:]) {
@@ -177,8 +177,8 @@ func (c *cli) selectApps(ctx context.Context, operation, typed string) (selectio
 	return s, err
 }
 
-// selectAppsMaybeLocal is selectApps for a command that has --local. With local set it accepts no project, and takes a
-// plain app name without asking the mesh.
+// selectAppsMaybeLocal is selectApps for commands that have a --local flag. With --local, projects are not accepted, and a
+// plain app name is used without a lookup.
 func (c *cli) selectAppsMaybeLocal(ctx context.Context, operation, typed string, local bool) (s selection, err error) {
 	if !local {
 		return c.selectApps(ctx, operation, typed)

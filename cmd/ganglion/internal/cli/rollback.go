@@ -157,8 +157,8 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 		return err
 	}
 
-	// The mesh rolls back a failed version automatically, but not the secret values that came with it. So also restore the
-	// secrets of apps that were already rolled back.
+	// Restore the old secret values first. Include the apps that were already rolled back automatically, because an
+	// automatic rollback does not revert secrets.
 	var failures, ahead []string
 	order := slices.Concat(dependencyWaves(last.updated)...)
 	secrets, err := b.rollBackSecrets(ctx, project, slices.Concat(order, last.goneBack))
@@ -185,7 +185,7 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 		} else if err != nil {
 			failures = append(failures, err.Error())
 			if e, ok := errors.AsType[*client.ChangeError](err); ok && e.App.Version == changes[i].Response.From {
-				ahead = append(ahead, app) // the earlier version failed, so the app is at its new version again
+				ahead = append(ahead, app) // the rollback itself failed and was undone
 			}
 		}
 	}
@@ -264,7 +264,7 @@ type lastApply struct {
 	updated  []intent.App // apps that the apply updated, and that can be rolled back
 	goneBack []string
 	added    []string // Compose services that have no earlier version to return to
-	retired  []string // apps whose service was removed, and that only keep volumes for other apps
+	retired  []string // removed services that remain as stubs, because other apps mount their volumes
 	pruned   []string // services removed by that apply or a later one, and not declared again
 	notes    []string // a message for each app that the rollback leaves at its version
 }
@@ -342,8 +342,8 @@ func (b *rollbackCmd) previousWorkingSpec(ctx context.Context, app, applied stri
 	return &in.Apps[0], nil
 }
 
-// add classifies one app of the apply for the rollback. applied is the version that the apply gave the app. earlier is the
-// declaration of its previous successful version, or nil.
+// add decides how a rollback must treat one app, and puts the app into the matching list. previousSpec is nil if no other
+// version of the app has rolled out successfully.
 func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion, earlier *intent.App) {
 	isCurrent := func(v api.AppVersion) bool { return v.Current && v.Version == applied }
 
@@ -354,7 +354,8 @@ func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion
 		a.goneBack = append(a.goneBack, app.Name)
 	case app.Once:
 		a.notes = append(a.notes, fmt.Sprintf("job %s keeps its new version; to run the earlier one, use ganglion rollback %[1]s", app.Name))
-	case earlier != nil && lending.IsRetired(*earlier): // the earlier version only kept a volume, and must not be run
+	// The previous version was only a stub that owned a shared volume, so there is nothing runnable to return to.
+	case earlier != nil && lending.IsRetired(*earlier):
 		a.notes = append(a.notes, app.Name+" keeps its version: before, it only kept a volume for other services")
 		a.added = append(a.added, app.Name)
 	case earlier == nil:

@@ -30,9 +30,9 @@ func (r *runAppResolver) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.yes, "yes", false, "agree to restart apps that begin to share a volume, and to start without the data that Docker has")
 }
 
-// resolveApp resolves the argument of ganglion run. Unless a flag names a Compose project, the mesh takes precedence: the
-// Compose file in the working directory is used only for a service that the mesh lacks, or to update a service with
-// profiles.
+// resolveApp finds the app that "ganglion run" should use. It prefers an app that is already deployed, unless flags select a
+// Compose project. A service that is not deployed is first declared from the local Compose file. An on-demand service, which
+// has Compose profiles and no copies, is refreshed from that file each time.
 func (r *runAppResolver) resolveApp(ctx context.Context, typed string) (target, error) {
 	c, p := r.cli, &r.source.Project
 	path, err := r.source.firstPath("run", nil)
@@ -134,7 +134,8 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 	return app, nil
 }
 
-// confirmSideEffect asks the user to agree to a side effect of ganglion run, if needed is set.
+// confirmSideEffect asks the user to accept a side effect of "ganglion run", such as a restart. It does not ask if hasEffect
+// is false or --yes was given.
 func (r *runAppResolver) confirmSideEffect(needed bool, app, effect string) error {
 	if needed && !r.yes && !r.cli.interactive {
 		return usagef("run %s: %s; to go on, say --yes", app, effect)
@@ -142,10 +143,10 @@ func (r *runAppResolver) confirmSideEffect(needed bool, app, effect string) erro
 	return r.cli.confirm(r.yes || !needed, "run "+app, "For "+app+", "+effect+". Go on?")
 }
 
-// keepAppsNeededForRun reduces a project's declaration to what a one-off command of app needs. The apps that app starts after get
-// their copies. The app itself, and the other apps that it refers to, are declared without copies. Apps that already have
-// copies keep their declarations and secrets, but a volume that must be mounted from one of them becomes shared. The result
-// lists the apps that must restart for that.
+// keepAppsNeededForRun trims a project's declaration to the minimum for running a one-off command in one app. The app's
+// startup dependencies are deployed normally. The app itself and other apps that it references are scaled to zero. Apps that
+// already have copies stay unchanged, unless they must begin to share a volume. It returns the apps that must restart for
+// that reason.
 func keepAppsNeededForRun(d *client.Declaration, app string, present intent.Intents) (restarted []string) {
 	file, mesh := appsByName(d.Intents.Apps), appsByName(present.Apps)
 	chosen, started := map[string]intent.App{}, map[string]bool{}
@@ -179,7 +180,8 @@ func keepAppsNeededForRun(d *client.Declaration, app string, present intent.Inte
 		}
 	}
 
-	// Mark the volumes that the chosen apps mount from running apps as shared.
+	// A newly declared app may mount a volume that an already deployed app owns. Update the owner so that it shares the
+	// volume.
 	for _, a := range slices.Collect(maps.Values(chosen)) {
 		for name, v := range a.Volumes {
 			volumeOwner, volume, _ := v.Lender(name)

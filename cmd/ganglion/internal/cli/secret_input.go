@@ -41,7 +41,8 @@ func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byt
 func normalizeSecret(value []byte) []byte {
 	text := textfile.Decode(value)
 	binary := func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' }
-	// A key of 16 or 32 random bytes can look like UTF-16, so accept UTF-16 only if it ends in a newline.
+	// A random binary key can happen to decode as UTF-16. So treat input that is not UTF-8 as binary, unless the decoded
+	// text ends in a newline.
 	utf16 := !utf8.Valid(value) && !bytes.HasSuffix(text, []byte("\n"))
 	if !utf8.Valid(text) || bytes.ContainsFunc(text, binary) || utf16 {
 		return value
@@ -78,8 +79,8 @@ func promptWithoutEcho(ctx context.Context, c *cli, tty *os.File, ask func(*term
 	}
 }
 
-// promptForSecretTwice prompts for a secret's value twice. The second prompt catches a typing error, and the second line of a pasted
-// file.
+// promptForSecretTwice asks for a secret's value twice, and requires both answers to match. That catches typos. It also
+// keeps a pasted multi-line value from being silently cut to its first line.
 func promptForSecretTwice(t *term.Terminal, name string) ([]byte, error) {
 	var typed [2]string
 	for i, prompt := range []string{"Value of " + name + ": ", "The same again: "} {

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// The values that the command artifact policy accepts.
+// The valid arguments of "ganglion artifact policy".
 const (
 	policyRequired = "required"
 	policyOptional = "optional"

@@ -102,7 +102,7 @@ func checkSetName(operation, set string) error {
 	return checkName(operation, set)
 }
 
-// checkPrune refuses --prune without a set.
+// checkPrune rejects --prune unless --set or a Compose project says which group of apps to prune.
 func checkPrune(operation string, d client.Declaration) error {
 	if d.Prune && d.Set == "" {
 		return usagef("%s: --prune needs --set NAME: it removes what an earlier apply of that set declared", operation)

@@ -50,8 +50,9 @@ func (c *cli) useSSHFlag(cmd *cobra.Command) error {
 	return nil
 }
 
-// sshHosts returns the mesh id of the login in use, and a function that lists the login's ssh destinations, skipping the
-// hosts given as arguments. The function is nil unless ganglion add has recorded a destination in the login.
+// sshHosts reads the mesh's ID and its hosts' ssh destinations from the user's saved credentials. The returned function
+// lists those destinations, minus the excluded hosts. It is nil if "ganglion add" has saved none, or if the command does not
+// use saved credentials.
 func (c *cli) sshHosts(without ...string) (meshID string, dests func() []string) {
 	t, err := c.agentTarget()
 	if err != nil || c.agent != nil || t.Addr != "" || t.Login == nil || len(t.Login.SSH) == 0 {

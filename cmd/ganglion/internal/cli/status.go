@@ -79,8 +79,7 @@ func (v *statusCmd) filterByProject(list []topology.AppStatus) []topology.AppSta
 	return appsInProject(list, v.project)
 }
 
-// readStatus returns the status of an app as a list of one, or of all apps for "". If local is set, it asks only this
-// host.
+// readStatus returns the status of the named app, or of all apps if the name is empty. For --local, it asks only this host.
 func (c *cli) readStatus(ctx context.Context, reads *client.Stale, app string, local bool) ([]topology.AppStatus, error) {
 	if !local {
 		list, _, err := reads.Apps(ctx, app)
@@ -105,7 +104,8 @@ func (v *statusCmd) isFromLeader(list []topology.AppStatus) bool {
 	return !v.local && (len(list) == 0 || !list[0].Stale)
 }
 
-// assessHealth finds the troubles of the listed apps. Without a leader it can only rate them by their copies.
+// assessHealth diagnoses the problems of the listed apps. Without a leader it has no information about hosts, and relies on
+// the apps' own status alone.
 func (v *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
 	if !v.isFromLeader(list) {
 		return health.Find(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
@@ -179,7 +179,7 @@ func (v *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) 
 	return nil
 }
 
-// hostsOfCopies returns the hosts of the copies of some apps.
+// hostsOfCopies returns the sorted names of the hosts on which the given apps are placed.
 func hostsOfCopies(list []topology.AppStatus) []string {
 	hosts := map[string]bool{}
 	for _, st := range list {
@@ -232,8 +232,8 @@ func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 	}
 	v.cli.printTable(t)
 
-	// The leader's status of the whole mesh already lists a freeze among its troubles, so print this note only in the other
-	// cases.
+	// Tell the user if automatic actions are suspended. Skip this for a mesh-wide status from the leader, whose list of
+	// problems already says so.
 	if frozen := frozenAppsNote(list); frozen != "" && (v.project != "" || !v.isFromLeader(list)) {
 		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, frozen))
 	}
@@ -262,7 +262,7 @@ func hostNotes(list []topology.AppStatus) (notes []string) {
 	return slices.Compact(notes)
 }
 
-// frozenAppsNote returns a note about frozen apps, or "" if there are none.
+// frozenAppsNote returns a note if "ganglion freeze" has suspended automatic actions for any of the apps, and otherwise "".
 func frozenAppsNote(list []topology.AppStatus) string {
 	var apps []string
 	for _, st := range list {
@@ -387,8 +387,8 @@ func (v *statusCmd) followStatus(ctx context.Context) error {
 	return nil
 }
 
-// printIfLeaderless prints the status that the reachable hosts know if the mesh has no leader, because the watch that
-// follows needs one.
+// printIfLeaderless prints a possibly stale status if the mesh has no leader. Without it, --follow would show nothing until
+// a leader is elected.
 func (v *statusCmd) printIfLeaderless(ctx context.Context, seen changeTracker) error {
 	if v.local {
 		return nil

@@ -28,8 +28,8 @@ func (c *cli) describeUnplacedCopies(ctx context.Context, list []topology.AppSta
 	return lines
 }
 
-// copiesStoppedByDrain returns the copies that the drain of a host would take down because they fit on no other host.
-// needsConsent reports whether one of them stops only if the user agrees. It is best effort and ignores errors.
+// copiesStoppedByDrain returns the copies that cannot move off a host when it is drained. needsConsent reports whether the
+// drain would stall unless the user allows stopping them. It is best effort and ignores errors.
 func copiesStoppedByDrain(ctx context.Context, c *cli, host string) (stops []topology.Down, needsConsent bool) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -50,8 +50,8 @@ func copiesStoppedByDrain(ctx context.Context, c *cli, host string) (stops []top
 	return stops, needsConsent
 }
 
-// stoppedCopiesText lists the copies that no other host can take in a drain. Its second argument is a phrase for how long
-// they are down, or "" if they keep running.
+// stoppedCopiesText returns a line for each copy that cannot move off a drained host. If the copies will be stopped,
+// downtime says for how long, as in "while box2 is drained". Otherwise it is empty.
 func stoppedCopiesText(stops []topology.Down, when string) string {
 	if when != "" {
 		when = " and is down " + when

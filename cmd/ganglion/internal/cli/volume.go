@@ -38,7 +38,8 @@ func listVolumesCommand(c *cli) *cobra.Command {
 			all, keptErr := c.mesh().Kept(cmd.Context())
 			for _, k := range all {
 				if name == "" || k.Copy.App == name || slices.ContainsFunc(apps, func(st topology.AppStatus) bool { return st.App == k.Copy.App }) {
-					kept, err = append(kept, k), nil // clear the not-found error: a deleted app can still have kept data
+					// Clear any "app not found" error, because hosts retain the data of deleted apps for a while.
+					kept, err = append(kept, k), nil
 				}
 			}
 			if onlyKept {

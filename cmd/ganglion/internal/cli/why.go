@@ -52,7 +52,7 @@ func isHost(ctx context.Context, c *cli, name string) bool {
 	if intent.CheckName(name) != nil {
 		return false
 	}
-	hosts, _ := c.mesh().Stale().Hosts(ctx) // if this fails, the name is not taken for a host
+	hosts, _ := c.mesh().Stale().Hosts(ctx) // on error the list is empty, so the answer is false
 	return slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == name })
 }
 

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// liveName is the argv[0] with which a live program is started. This binary doubles as the demo's live program, so that
-	// the demo needs no compiler.
+	// liveName is the argv[0] that the leader gives to a live program, which is user code that computes app specs from the
+	// cluster's state. Started under this name, this binary acts as the demo's autoscaler, so the demo needs no compiler.
 	liveName   = "ganglion-program"
 	liveSet    = "infra"
 	liveSource = "github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo/infra/program"
@@ -30,9 +30,10 @@ const (
 	jobsPerBatch = 500
 )
 
-// findLiveProgram returns the path of the demo's live program. That is this binary, unless go run linked it dynamically or
-// debug information makes it too large. The fallback is the program's source, found from the working directory. The source
-// is built once here, so that no step waits for the compiler.
+// findLiveProgram returns the path of the program that autoscales the demo's workers. Normally the ganglion binary itself
+// plays this role. The binary is unusable if go run linked it dynamically, or if debug information makes it too large. In
+// that case the result is the autoscaler's source directory, found with go list. The source is built once here, so that no
+// step waits for the compiler.
 func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	try := func(path string) (string, error) {
 		program, err := client.New(client.Config{}).Live().Prepare(ctx, client.LiveDeclaration{Path: path})
@@ -54,8 +55,8 @@ func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	return try(strings.TrimSpace(string(dir)))
 }
 
-// liveProgramStep applies the live program infra.Declare, adds jobs to the queue app, and checks that the number of worker
-// processes follows.
+// liveProgramStep demonstrates autoscaling. It has the leader run infra.Declare, adds jobs to the "queue" app, and checks
+// that the "worker" app scales up to match.
 func (d *demo) liveProgramStep(ctx context.Context, path string, missing error) error {
 	if missing != nil {
 		d.narrator.printAction("This step is left out: %v", missing)
@@ -105,7 +106,7 @@ func (d *demo) liveProgramStep(ctx context.Context, path string, missing error) 
 	return d.printWorkerScalingReason(ctx, h)
 }
 
-// awaitWorkers waits until the app worker has n copies, and the process of each exists.
+// awaitWorkers waits until n copies of the "worker" app have a running process.
 func (d *demo) awaitWorkers(ctx context.Context, h *localHost, n int) error {
 	for {
 		st, err := h.client.Status(ctx, "worker")
@@ -124,7 +125,7 @@ func (d *demo) awaitWorkers(ctx context.Context, h *localHost, n int) error {
 	}
 }
 
-// printWorkerScalingReason prints the reason for the last change of the app worker, as ganglion why reports it.
+// printWorkerScalingReason prints why the "worker" app was last scaled, as "ganglion why" reports it.
 func (d *demo) printWorkerScalingReason(ctx context.Context, h *localHost) error {
 	for {
 		why, err := h.client.Why(ctx, "worker")

@@ -221,8 +221,8 @@ func (h *localHost) startAgent() error {
 
 	started, exited := make(chan error), make(chan struct{})
 	h.reaped.Go(func() {
-		// Pin this goroutine to its thread: Pdeathsig kills the agent when the thread that forked it exits, and running a
-		// live program can terminate a thread that is not locked.
+		// Pdeathsig kills the agent when the OS thread that forked it exits, so reserve this thread. Otherwise another
+		// goroutine could lock the thread and exit with it, as can happen when this process test-runs the autoscaler.
 		runtime.LockOSThread()
 		err := cmd.Start()
 		if started <- err; err == nil {

@@ -157,7 +157,7 @@ func processStartTime(pid int) (string, error) {
 	if err != nil {
 		return "", errors.New("there is no such process")
 	}
-	// The name in parentheses may hold anything; the fields after it are in columns.
+	// The process name, in parentheses, may contain spaces and ")". Split only the text after the last ")".
 	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
 	if len(fields) < 20 || fields[0] == "Z" {
 		return "", errors.New("the process has ended")

@@ -61,8 +61,8 @@ func processBelongsToDir(pid int, dir string) bool {
 	return len(argv) > 1 && argv[1] == "agent" && i > 0 && i+1 < len(argv) && strings.HasPrefix(argv[i+1], dir+"/")
 }
 
-// sessionIDsOfCopies returns the process session ids of the copies that a stopped agent has recorded. They are needed because a
-// program such as nginx overwrites its environment, so that ProcessesBelow misses it.
+// sessionIDsOfCopies reads the Unix session ids of a stopped agent's copies from its data directory. The cleanup normally
+// recognises a copy by its environment, but programs such as nginx overwrite theirs. The session id finds those too.
 func sessionIDsOfCopies(dataDir string) (sessions []int, err error) {
 	if info, _ := os.Stat(dataDir); info == nil || !info.IsDir() { // the agent has not started
 		return nil, nil
@@ -87,8 +87,8 @@ func isInSessions(pid int, sessions []int) bool {
 	return err == nil && st.Running() && slices.Contains(sessions, st.Session)
 }
 
-// killProcesses kills everything that belongs to dir or to the sessions until nothing is left, and
-// removes the cgroups that it ran in, because no agent is there to remove them.
+// killProcesses kills all processes that keep their data below dir or run in one of the given Unix sessions. It repeats
+// until none is left. It then removes their cgroups, because no agent is left to do so.
 func killProcesses(dir string, sessions ...int) error {
 	groups := map[string]bool{}
 	deadline := time.Now().Add(5 * time.Second)

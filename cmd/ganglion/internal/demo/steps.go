@@ -23,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// demoApp returns the app web, whose copies run this binary.
+// demoApp returns the spec of the "web" app, whose copies run this binary.
 func (d *demo) demoApp(count int) intent.App {
 	return intent.App{
 		Name: "web", Count: &count, After: []string{store.Name()},
@@ -78,8 +78,8 @@ func (d *demo) applyApps(ctx context.Context, h *localHost, apps ...intent.App) 
 	}
 }
 
-// awaitSteady waits until the change has rolled out. It then checks that each copy which h reports answers at its port
-// with the expected pid.
+// awaitSteady waits until the change has rolled out. It then gets the list of copies from the given host, and checks that
+// each copy answers at its port with the listed pid.
 func (d *demo) awaitSteady(ctx context.Context, h *localHost, change *applyChange) (topology.AppStatus, error) {
 	if _, err := change.Wait(ctx, stepTimeout); err != nil {
 		return topology.AppStatus{}, err
@@ -109,7 +109,7 @@ func (d *demo) trackResources(st topology.AppStatus) {
 	}
 }
 
-// applyStep declares the apps web and store, and waits until web is ready.
+// applyStep declares the apps "web" and "store", and waits until "web" is ready.
 func (d *demo) applyStep(ctx context.Context) error {
 	begun := time.Now()
 	change, took, err := d.applyApps(ctx, d.mesh.hosts[0], d.demoApp(3), storeAppSteps{d}.app())
@@ -164,7 +164,7 @@ func (d *demo) killCopyStep(ctx context.Context) error {
 	return nil
 }
 
-// awaitRestartEvent waits until the copy's host has recorded its restart as pid, and returns that event.
+// awaitRestartEvent waits for the "restarted" event that carries the copy's new pid, and returns it.
 func (d *demo) awaitRestartEvent(ctx context.Context, cp topology.CopyStatus, pid int) (events.AppRestarted, error) {
 	query := client.EventOptions{Since: time.Minute, Filter: strings.ReplaceAll("app/"+cp.ID, "/", ".") + ".restarted"}
 	for {
@@ -327,7 +327,8 @@ func (d *demo) busiestFollower(st topology.AppStatus, leader string) *localHost 
 	return slices.MaxFunc(hosts, func(a, b *localHost) int { return count[a.name] - count[b.name] })
 }
 
-// awaitReplacement waits until the wanted number of copies are ready on hosts other than lost, and answer.
+// awaitReplacement waits until the "web" app has recovered from the loss of a host. The wanted number of copies must be
+// ready on the remaining hosts, and each must answer a probe.
 func (d *demo) awaitReplacement(ctx context.Context, h *localHost, lost string, want int) (topology.AppStatus, error) {
 	for {
 		st, err := d.webStatus(ctx, h)
@@ -388,7 +389,7 @@ func (d *demo) deleteStep(ctx context.Context) error {
 	return nil
 }
 
-// webStatus returns the status of the app web, asked through h.
+// webStatus asks the given host for the status of the "web" app.
 func (d *demo) webStatus(ctx context.Context, h *localHost) (topology.AppStatus, error) {
 	st, err := h.client.Status(ctx, "web")
 	if err != nil {

@@ -18,7 +18,7 @@ const store intent.AppRef = "store"
 // storeVariable is the environment variable that gives the app "web" the address of the app "store".
 const storeVariable = "STORE"
 
-// storeAppSteps runs the parts of the demo that concern the app store.
+// storeAppSteps runs the parts of the demo that involve the backend app, which is named "store".
 type storeAppSteps struct{ demo *demo }
 
 func (s storeAppSteps) app() intent.App {
@@ -75,8 +75,8 @@ func startCallingStoreApp(ctx context.Context, callers processes) (stop func() s
 	}
 }
 
-// checkCalls checks the calls to store during the loss of a host. It allows one failure: the call that the lost copy was
-// answering.
+// checkCalls returns an error if more than one request to the backend app failed during the loss of a host. One failure is
+// allowed, because a request may have been in flight on the killed copy.
 func (s storeAppSteps) checkCalls(ctx context.Context, h *localHost, calls storeCallCounts) error {
 	if calls.failed > 1 {
 		return fmt.Errorf("%d of %d calls of web to store failed; the last: %w", calls.failed, calls.made, calls.last)
@@ -85,7 +85,7 @@ func (s storeAppSteps) checkCalls(ctx context.Context, h *localHost, calls store
 	return s.trackResources(ctx, h)
 }
 
-// trackResources records the ports and cgroups of the copies of store for the check after the cleanup.
+// trackResources records the ports and cgroups that the backend app uses, so that the cleanup can check that none is left.
 func (s storeAppSteps) trackResources(ctx context.Context, h *localHost) error {
 	st, err := h.client.Status(ctx, store.Name())
 	if err != nil {

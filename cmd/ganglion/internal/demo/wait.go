@@ -66,7 +66,7 @@ func (h *localHost) awaitNoLeader(ctx context.Context) error {
 	}
 }
 
-// awaitMesh waits until the mesh, asked through h, satisfies ok.
+// awaitMesh polls the given host until the status of the mesh satisfies the condition.
 func awaitMesh(ctx context.Context, h *localHost, ok func(api.Mesh) bool) (api.Mesh, error) {
 	for {
 		m, err := h.client.Mesh(ctx)

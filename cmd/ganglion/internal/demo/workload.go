@@ -27,11 +27,11 @@ type copyReply struct {
 	Pid  int    `json:"pid"`
 }
 
-// storePath is the HTTP path at which a copy of web calls the app store and relays its answer.
+// storePath is the HTTP path at which the "web" app calls its backend, the "store" app, and relays the answer.
 const storePath = "/store"
 
-// RunCopy runs the demo's app or its live program if this process was started as one of them, and then never returns.
-// Otherwise it returns at once.
+// RunCopy lets this binary act as the demo's sample app or as its autoscaler. If the command line selects one of these
+// roles, RunCopy runs it and never returns. Otherwise it returns at once.
 func RunCopy() {
 	if len(os.Args) == 1 && os.Args[0] == liveName {
 		intent.Live(infra.Declare)

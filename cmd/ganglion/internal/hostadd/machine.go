@@ -113,7 +113,7 @@ func (a *adder) installPackage(ctx context.Context, s plan.Step) error {
 	})
 }
 
-// writerFunc adapts a function that observes bytes to an io.Writer.
+// writerFunc is an io.Writer that passes each write to a function.
 type writerFunc func([]byte)
 
 func (see writerFunc) Write(b []byte) (int, error) {

@@ -1,9 +1,10 @@
-// Package infra holds the function that the demo's live program runs.
+// Package infra holds the autoscaling function that the leader runs during the demo.
 package infra
 
 import "github.com/ganglion-mesh/ganglion/intent"
 
-// Declare declares a worker for each 100 jobs that wait in the app queue.
+// Declare scales the "worker" app to one copy per 100 waiting jobs, with a minimum of one. It reads the number of jobs from
+// a metric of the "queue" app.
 func Declare(m *intent.Mesh, now intent.View) {
 	waiting := now.App("queue").Metric("jobs_waiting").Sum()
 	m.App(intent.App{

@@ -17,7 +17,8 @@ const probeTime = 15 * time.Second
 // Watch tracks the added hosts until they are healthy.
 type Watch struct {
 	Names []string
-	// Changed is when one of the hosts last joined or became a voter, and so opened ports. Zero means long ago.
+	// Changed is when a host last joined or became a voter. Both events open new ports, and the other hosts need time to
+	// probe them. Zero means that there was no recent change.
 	Changed time.Time
 
 	voters     int
@@ -26,7 +27,7 @@ type Watch struct {
 
 // Verdict is the result of one health check of the added hosts. All are healthy if Waits and Faults are empty.
 type Verdict struct {
-	Waits    string   // what is still pending, so that the caller should check again
+	Waits    string   // why the caller must wait and check again; empty if nothing is pending
 	Faults   []string // problems that will not resolve themselves, such as closed ports
 	Warnings []string
 }

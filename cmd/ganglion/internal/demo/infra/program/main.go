@@ -1,5 +1,5 @@
-// Command program is the demo's live program as a separate binary. It is used when the ganglion binary cannot serve as
-// one.
+// Program is the demo's autoscaler as a standalone binary. The demo builds it when the ganglion binary cannot act as the
+// autoscaler itself.
 package main
 
 import (
